@@ -27,6 +27,9 @@ public interface ITableView : IDisposable
     /// </summary>
     ITableCursor Scan(KeyRange range);
 
+    /// <summary>The table's cached key counts. Null if there is no cache, or if the view's content can still change.</summary>
+    TableCounts? Counts => null;
+
     /// <summary>
     /// Returns the value of a <see cref="HiddenRecord"/> (table metadata outside the key space), or empty if there is none. Only views from
     /// <see cref="ITableReader.OpenView"/> support this.
@@ -45,6 +48,15 @@ public interface ITableCursor : IDisposable
     /// that.
     /// </summary>
     bool MoveNext();
+
+    /// <summary>Like <see cref="MoveNext"/>, but can be faster, because only <see cref="Key"/> is valid afterwards.</summary>
+    /// <param name="bytes">About how many bytes were read.</param>
+    bool MoveNextKey(out int bytes)
+    {
+        bool found = MoveNext();
+        bytes = found ? Key.Length + Value.Length : 0;
+        return found;
+    }
 
     ReadOnlySpan<byte> Key { get; }
 

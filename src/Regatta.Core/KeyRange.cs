@@ -75,6 +75,10 @@ public readonly struct KeyRange
         return Interval(start, other.End.Span.SequenceCompareTo(End.Span) > 0 ? other.End : End);
     }
 
+    /// <summary>Compares the ends of two ranges. An open end is the greatest. Do not call it with single-key ranges.</summary>
+    internal int CompareEnd(KeyRange other) => Kind == other.Kind ? End.Span.SequenceCompareTo(other.End.Span)
+        : Kind == KeyRangeKind.From ? 1 : -1;
+
     /// <summary>Returns a range with the given start key and the same end as this one.</summary>
     public KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
 }

@@ -15,7 +15,12 @@ public readonly record struct RangeQuery(
     long MinModRevision = 0,
     long MaxModRevision = 0,
     long MinCreateRevision = 0,
-    long MaxCreateRevision = 0);
+    long MaxCreateRevision = 0)
+{
+    /// <summary>Whether the query counts all keys of a range, without a limit or a filter.</summary>
+    public bool CountsAll =>
+        CountOnly && !Keys.IsSingle && (Limit | MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) == 0;
+}
 
 /// <summary>One page of the result of a range query.</summary>
 /// <param name="More">At least one more matching record exists after this page.</param>

@@ -23,6 +23,8 @@ public readonly record struct Selection(KeyRange Keys, long Limit = 0, long Revi
     /// <summary>Whether the records are returned in ascending order of their keys.</summary>
     public bool IsInKeyOrder => Target == SelectionTarget.Key && Order != SelectionOrder.Descending;
 
+    public bool HasFilters => (MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) != 0;
+
     /// <summary>Whether a record's mod and create revisions are within the requested bounds.</summary>
     public bool Matches(in RecordHeader header) =>
         (MinModRevision == 0 || header.ModRevision >= MinModRevision)

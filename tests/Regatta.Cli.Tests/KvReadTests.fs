@@ -17,6 +17,17 @@ let private get =
                   Expect.equal (result.Code, result.Bytes) (ExitCode.Ok, [| 0xFFuy; 0uy; 10uy |]) "bytes"
               })
 
+          testCaseTask "repeats a count that timed out, unless one key times out too, or the user has set the timeout" (fun () ->
+              task {
+                  for failures, more, expected in [ 1, [], (true, 3); 2, [], (false, 2); 1, [ "--timeout"; "1m" ], (false, 1) ] do
+                      use! site = withKeys ()
+                      let late = Grpc.Core.RpcException(Grpc.Core.Status(Grpc.Core.StatusCode.DeadlineExceeded, "late"))
+                      let ranges () = site.State.Calls |> Seq.filter ((=) "Range") |> Seq.length
+                      site.State.Fault <- fun _ _ -> if ranges () <= failures then raise late else Threading.Tasks.Task.CompletedTask
+                      let! result = Run.at site ([ "kv"; "get"; "--all"; "--count-only" ] @ more)
+                      Expect.equal (result.Code = ExitCode.Ok, ranges ()) expected $"success and calls after {failures} failures"
+              })
+
           testCaseTask "sends the bound on staleness, and prints the answer's site and staleness" (fun () ->
               task {
                   use! site = withKeys ()

@@ -13,6 +13,7 @@ let main argv =
           HttpTests.tests
           Tier.medium HeaderTests.tests
           StreamTests.tests
+          RangeStreamTests.tests
           Tier.medium LargeRevisionTests.tests
           LeaseTests.tests
           Tier.medium ObjectTests.tests

@@ -150,6 +150,10 @@ let private relayed (invoker: CallInvoker) : Task =
 let private iterate (invoker: CallInvoker) : Task =
     receive (V1.KV.KVClient(invoker).IterateRange(range, patiently ()).ResponseStream) (fun (page: V1.RangeResponse) -> page.Kvs.Count) 4
 
+let private stream (invoker: CallInvoker) : Task =
+    let call = Etcd.KV.KVClient(invoker).RangeStream(Etcd.RangeRequest(Key = first, RangeEnd = last), patiently ())
+    receive call.ResponseStream (fun (chunk: Etcd.RangeStreamResponse) -> chunk.RangeResponse.Kvs.Count) 4
+
 let private globalReads =
     onlySimulated "global ranges wait while too many are in progress, and small gets do not" (fun fleet ->
         task {
@@ -179,6 +183,7 @@ let private floods =
       atFollower "forwarded writes" _.Etcd writeAndRead
       atFollower "relayed calls" _.Replication relayed
       atFollower "global iterations" _.Clients iterate
+      atFollower "streamed ranges" _.Etcd stream
       atFollower "global ranges" _.Clients (fun invoker -> V1.KV.KVClient(invoker).RangeAsync(range, patiently ()).ResponseAsync) ]
     |> testList "small nodes"
     |> Tier.medium

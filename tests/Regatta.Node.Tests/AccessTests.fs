@@ -151,6 +151,7 @@ let private leastOfEtcd =
           "KV.Put", "write"
           "KV.DeleteRange", "write"
           "KV.Txn", "write"
+          "KV.RangeStream", "read"
           "KV.Compact", "admin"
           "Watch.Watch", "read"
           "Lease.LeaseGrant", "write"

@@ -52,6 +52,27 @@ let tests =
                   do! running
               })
 
+          Nodes.test "endless counts do not hold up another long read, and end when they are cancelled" (fun () ->
+              task {
+                  let scheduler = ReadScheduler 1
+                  use stop = new CancellationTokenSource()
+
+                  let start isCount =
+                      let reader =
+                          { new IAnswerReader<int> with
+                              member _.Advance _ = not isCount
+                              member _.Take() = 0
+                              member _.Dispose() = () }
+
+                      scheduler.ReadAsync((fun () -> reader), true, isCount, stop.Token).AsTask()
+
+                  let counts = Task.WhenAll(Array.init 40 (fun _ -> start true))
+                  let! _ = start false
+                  do! stop.CancelAsync()
+                  let! _ = Task.WhenAny [| counts :> Task |]
+                  Expect.isTrue counts.IsCanceled "the counts were cancelled"
+              })
+
           Nodes.test "a long read that is cancelled while it waits for its turn ends, and others get the turn" (fun () ->
               task {
                   let scheduler = ReadScheduler 1

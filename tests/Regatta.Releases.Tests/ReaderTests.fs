@@ -257,6 +257,9 @@ let private plainHttp =
                 use pages = V1.KV.KVClient(node.V1).IterateRange(request, patiently ())
                 let! _ = pages.ResponseStream.MoveNext CancellationToken.None
                 Expect.equal (pages.ResponseStream.Current.Kvs[0].Value) (bytes expected) "IterateRange"
+                use chunks = Etcd.KV.KVClient(node.Etcd).RangeStream(Etcd.RangeRequest(Key = bytes "b"), patiently ())
+                let! _ = chunks.ResponseStream.MoveNext CancellationToken.None
+                Expect.equal (chunks.ResponseStream.Current.RangeResponse.Kvs[0].Value) (bytes expected) "RangeStream"
         })
 
 let private etcdctl =

@@ -15,6 +15,7 @@ let private all =
           GoldenTests.tests
           ChangelogTests.tests
           PastTests.tests
+          CountTests.tests
           StagingTests.tests
           KeyHistoryTests.tests
           PurgeTests.tests

@@ -22,6 +22,19 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
         return EtcdReplies.Range(read.Page!, table.Header(read.Header));
     }
 
+    public override async Task RangeStream(
+        RangeRequest request, IServerStreamWriter<RangeStreamResponse> responseStream, ServerCallContext context)
+    {
+        ThrowOn(EtcdAdmission.Check(request));
+        GrpcCall call = GrpcCall.Of(context);
+        Query.Sorted query = new(EtcdRequests.Select(request));
+        await reads.IterateAsync(call, table.Name, query, RecencyOf(call, request.Serializable), (read, cancellationToken) =>
+        {
+            RangeResponse chunk = read.IsPartial ? EtcdReplies.Chunk(read.Page!) : EtcdReplies.Range(read.Page!, table.Header(read.Header));
+            return responseStream.WriteAsync(new RangeStreamResponse { RangeResponse = chunk }, cancellationToken);
+        });
+    }
+
     public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
     {
         ThrowOn(EtcdAdmission.Check(request));
@@ -85,9 +98,10 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
-        // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
-        ReadConsistency consistency =
-            call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable;
-        return reads.ExecuteAsync(call, table.Name, query, new Recency(consistency));
+        return reads.ExecuteAsync(call, table.Name, query, RecencyOf(call, isSerializable));
     }
+
+    // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
+    private Recency RecencyOf(GrpcCall call, bool isSerializable) =>
+        new(call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable);
 }

@@ -22,6 +22,14 @@ internal static class EtcdReplies
         return reply;
     }
 
+    /// <summary>Builds a message of a streamed range other than its last. It has only records.</summary>
+    public static RangeResponse Chunk(RangePage page)
+    {
+        RangeResponse reply = new();
+        Fill(reply.Kvs, page.Records);
+        return reply;
+    }
+
     public static PutResponse Put(KeyRecord? previous, ResponseHeader header) =>
         new() { Header = header, PrevKv = previous is null ? null : Pair(previous) };
 

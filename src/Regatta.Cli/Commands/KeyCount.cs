@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Client;
 using Regatta.Protocol.V1;
@@ -33,7 +34,7 @@ internal sealed record KeyCount(string Text, bool IsDenied)
         };
         try
         {
-            RangeResponse reply = await run.Client.Kv.RangeAsync(request, token);
+            RangeResponse reply = await CountAsync(run, run.Client, run.Connection, request, token);
             return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false) { IsKnown = true };
         }
         catch (RegattaException e) when (e.Status != StatusCode.NotFound)
@@ -41,6 +42,26 @@ internal sealed record KeyCount(string Text, bool IsDenied)
             return new($"an unknown number of keys ({e.Message})", e.Status is StatusCode.PermissionDenied or StatusCode.Unauthenticated);
         }
     }
+
+    /// <summary>
+    /// Sends a count. If it outlasts the default timeout although a single key can be read in time, sends it again without a timeout. The
+    /// node then continues where it stopped.
+    /// </summary>
+    public static Task<RangeResponse> CountAsync(
+        Invocation run, RegattaClient client, ClientOptions options, RangeRequest request, CancellationToken token) =>
+        ProgressDisplay.RunAsync(run.Context, static () => "counting keys", async () =>
+        {
+            try
+            {
+                return await client.Kv.RangeAsync(request, token);
+            }
+            catch (RegattaException e) when (e.Status == StatusCode.DeadlineExceeded && !run.HasTimeout && !request.RangeEnd.IsEmpty)
+            {
+                await client.Kv.RangeAsync(new RangeRequest(request) { RangeEnd = ByteString.Empty }, token);
+                using RegattaClient patient = new(LongCall.WithoutTimeout(options));
+                return await patient.Kv.RangeAsync(request, token);
+            }
+        });
 
     public static string Of(long count) => count == 1 ? "1 key" : $"{count} keys";
 

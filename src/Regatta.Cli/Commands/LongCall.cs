@@ -23,6 +23,6 @@ internal static class LongCall
         return await ProgressDisplay.RunAsync(run.Context, () => activity, () => call(client));
     }
 
-    private static ClientOptions WithoutTimeout(ClientOptions usual) =>
+    public static ClientOptions WithoutTimeout(ClientOptions usual) =>
         usual with { Timeout = Unlimited, ConnectTimeout = usual.Timeout / (usual.Endpoints.Count + 1) };
 }

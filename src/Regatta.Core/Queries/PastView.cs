@@ -15,6 +15,8 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
 
     public CancellationToken Ending => present.Ending;
 
+    public TableCounts? Counts => revision <= present.Revision ? present.Counts : null;
+
     public bool TryGetHeader(ReadOnlySpan<byte> key, out RecordHeader header)
     {
         using ITableCursor cursor = Scan(KeyRange.Single(key.ToArray()));
@@ -31,7 +33,8 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
         return found;
     }
 
-    public ITableCursor Scan(KeyRange range) => new PastCursor(present.Scan(range), replaced(range), revision);
+    public ITableCursor Scan(KeyRange range) =>
+        revision == present.Revision ? present.Scan(range) : new PastCursor(present.Scan(range), replaced(range), revision);
 
     public void Dispose() => present.Dispose();
 
@@ -63,6 +66,14 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
             }
 
             return false;
+        }
+
+        public bool MoveNextKey(out int bytes)
+        {
+            bool found = MoveNext();
+            // The value of a replaced record would have to be looked up in the changelog.
+            bytes = found ? Key.Length + (_isReplaced ? 0 : present.Value.Length) : 0;
+            return found;
         }
 
         public void Dispose()

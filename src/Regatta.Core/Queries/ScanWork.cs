@@ -20,6 +20,11 @@ internal struct ScanWork(long units)
 
     public void Find() => Left -= Seek;
 
+    public void Spend(long work) => Left -= work;
+
+    /// <summary>Deducts the cost of passing one record without decoding it.</summary>
+    public void Skip(int bytes) => Left -= (Record / 2) + bytes;
+
     /// <summary>Deducts the cost of scanning one record from the budget.</summary>
     /// <param name="compares">The number of transaction conditions that are evaluated against the record.</param>
     public void Examine(int keyBytes, int valueBytes, int compares = 0) => Left -= Record + keyBytes + valueBytes + compares;

@@ -15,6 +15,9 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     private long _matches;
     private long _bytes;
 
+    /// <summary>The number of keys in the range, if the caller has counted them. The scan can then end at the limit.</summary>
+    public long? Total { get; init; }
+
     /// <summary>Continues scanning the range, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
     /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     /// <exception cref="AnswerTooLargeException">The response would exceed the maximum size.</exception>
@@ -28,7 +31,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     {
         while (!work.IsUsedUp)
         {
-            if (!_cursor.MoveNext())
+            if ((Total is not null && !IsWithinLimit(_matches)) || !_cursor.MoveNext())
                 return true;
             _count++;
             bool isWanted = !selection.CountOnly && selection.Matches(_cursor.Header) && IsWithinLimit(++_matches);
@@ -52,7 +55,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
         // Drop the values, which were read only for sorting.
         if (selection.KeysOnly && WantsValues(selection))
             records = records.Select(static record => record with { Value = default });
-        return new RangePage([.. records], selection.Limit > 0 && _matches > selection.Limit, _count);
+        return new RangePage([.. records], selection.Limit > 0 && _matches > selection.Limit, Total ?? _count);
     }
 
     public void Dispose() => _cursor.Dispose();

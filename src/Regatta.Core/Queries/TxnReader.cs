@@ -18,6 +18,7 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
     /// <summary>The operations of the chosen branch. Unset until the compares have been evaluated.</summary>
     private ImmutableArray<TxnOp> _branch;
     private RangeScan? _scan;
+    private KeyCounter? _counter;
 
     /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
     public TxnReader(ITableView view, TxnCommand txn, int pageBytes)
@@ -45,12 +46,11 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
 
         while (_responses.Count < _branch.Length)
         {
-            _scan ??= new RangeScan(_view, TableQueries.Query((TxnOp.Range)_branch[_responses.Count]));
-            if (!_scan.Advance(_budget, ref work))
+            RangeQuery query = TableQueries.Query((TxnOp.Range)_branch[_responses.Count]);
+            if ((query.CountsAll ? Count(query.Keys, ref work) : Scan(query, ref work)) is not { } page)
                 return false;
-            _responses.Add(TableQueries.Answer(_scan.Take()));
-            _scan.Dispose();
-            _scan = null;
+            _responses.Add(TableQueries.Answer(page));
+            EndRange();
         }
 
         return true;
@@ -60,7 +60,24 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
 
     public void Dispose()
     {
-        _scan?.Dispose();
+        EndRange();
         _compares.Dispose();
+    }
+
+    private RangePage? Scan(in RangeQuery query, ref ScanWork work) =>
+        (_scan ??= new RangeScan(_view, query)).Advance(_budget, ref work) ? _scan.Take() : null;
+
+    private RangePage? Count(KeyRange keys, ref ScanWork work)
+    {
+        if (_counter is null)
+            _budget.OpenAnswer();
+        return (_counter ??= new KeyCounter(_view, keys)).Advance(ref work) ? _counter.Take() : null;
+    }
+
+    private void EndRange()
+    {
+        _scan?.Dispose();
+        _counter?.Dispose();
+        (_scan, _counter) = (null, null);
     }
 }

@@ -86,7 +86,7 @@ internal sealed class NodeMetrics
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
         meter.CreateObservableGauge("regatta_recent_repairs", () => directory.Repairs.Recent(time.GetUtcNow()).Count, null,
             "Repairs of damaged files on this node within the last day, up to 32.");
-        meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "IterateRange calls in progress.");
+        meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "Streamed ranges in progress.");
         meter.CreateObservableGauge(
             "regatta_disk_low",
             () => readiness.Disks.Select(static disk =>

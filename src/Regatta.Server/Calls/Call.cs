@@ -17,6 +17,9 @@ internal abstract class Call
     /// <summary>The caller's deadline in UTC, or <see cref="DateTime.MaxValue"/> to use the node's default.</summary>
     public abstract DateTime Deadline { get; }
 
+    /// <summary>Replaces the node's default deadline for the rest of the call, unless it is null.</summary>
+    public TimeSpan? DefaultDeadline { get; set; }
+
     /// <summary>Cancelled when the caller cancels the call or disconnects.</summary>
     public abstract CancellationToken Cancellation { get; }
 

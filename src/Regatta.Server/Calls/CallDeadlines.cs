@@ -21,7 +21,7 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
 
     internal TimeProvider Time => time;
 
-    public CallDeadline Start(Call call) => Start(call, defaultDeadline);
+    public CallDeadline Start(Call call) => Start(call, call.DefaultDeadline ?? defaultDeadline);
 
     /// <summary>Whether the deadline is so far away that the caller allows any time for the work. See decision 0092.</summary>
     public bool IsLong(Call call) => call.Deadline != DateTime.MaxValue && call.Deadline - time.GetUtcNow().UtcDateTime > MinLongCall;

@@ -20,7 +20,7 @@ internal abstract record Query
     }
 
     /// <summary>
-    /// A range read with a sort order, as in etcd, answered in one reply. A revision that the node does not have is an error.
+    /// A range read with a sort order, as in etcd, in one reply or a stream. A revision that the node does not have is an error.
     /// </summary>
     public sealed record Sorted(Selection Selection) : Query
     {

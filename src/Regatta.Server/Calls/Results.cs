@@ -16,6 +16,9 @@ internal readonly record struct WriteResult(ReplyHeader Header, CommandResult Re
 internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, TxnResult? Txn = null)
 {
     public ReadOrigin Origin { get; init; }
+
+    /// <summary>Whether more pages of a streamed <see cref="Query.Sorted"/> follow. If so, only the page's records are final.</summary>
+    public bool IsPartial { get; init; }
 }
 
 /// <summary>The staleness of a read's result, and the site that served the read.</summary>

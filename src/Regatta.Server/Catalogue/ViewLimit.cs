@@ -12,6 +12,8 @@ internal sealed class ViewLimit(int most, string calls)
     private TaskCompletionSource _idle = Completed();
     private int _taken;
 
+    private SemaphoreSlim Free { get; } = new(most);
+
     /// <summary>The number of calls that currently have a table view open.</summary>
     public int Taken => Volatile.Read(ref _taken);
 
@@ -24,19 +26,33 @@ internal sealed class ViewLimit(int most, string calls)
 
     /// <summary>Reserves a slot for one open view. Dispose the result when the view is closed.</summary>
     /// <exception cref="ServerException">The limit is reached.</exception>
-    public IDisposable Take()
+    public IDisposable Take() => Free.Wait(0) ? Enter() : throw Full();
+
+    /// <summary>Like <see cref="Take"/>, but first waits for a free slot until the token is cancelled.</summary>
+    public async ValueTask<IDisposable> TakeAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            await Free.WaitAsync(cancellationToken);
+            return Enter();
+        }
+        catch (OperationCanceledException)
+        {
+            return Take();
+        }
+    }
+
+    private ServerException Full() =>
+        new(ErrorKind.ResourceExhausted, $"too many {calls} calls are running on this node (the limit is {most}); try again later");
+
+    private Slot Enter()
     {
         lock (_gate)
         {
-            if (_taken < most)
-            {
-                if (_taken++ == 0)
-                    _idle = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-                return new Slot(this);
-            }
+            if (_taken++ == 0)
+                _idle = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            return new Slot(this);
         }
-        throw new ServerException(
-            ErrorKind.ResourceExhausted, $"too many {calls} calls are running on this node (the limit is {most}); try again later");
     }
 
     private static TaskCompletionSource Completed()
@@ -50,6 +66,7 @@ internal sealed class ViewLimit(int most, string calls)
     {
         lock (_gate)
         {
+            Free.Release();
             if (--_taken == 0)
                 _idle.SetResult();
         }

@@ -73,12 +73,15 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_iter_next(nint iterator);
 
     [LibraryImport(Library)]
+    [SuppressGCTransition]
     internal static partial byte rocksdb_iter_valid(nint iterator);
 
     [LibraryImport(Library)]
+    [SuppressGCTransition]
     internal static partial nint rocksdb_iter_key(nint iterator, out nuint length);
 
     [LibraryImport(Library)]
+    [SuppressGCTransition]
     internal static partial nint rocksdb_iter_value(nint iterator, out nuint length);
 
     [LibraryImport(Library)]

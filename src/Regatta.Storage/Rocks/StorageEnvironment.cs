@@ -1,3 +1,5 @@
+using Regatta.Core;
+
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
@@ -32,6 +34,8 @@ public sealed class StorageEnvironment : IDisposable
     public long WriteBufferUsage => Share(static shared => shared.WriteBufferUsage);
 
     internal PointReadCache PointReads { get; }
+
+    internal CountCache Counts { get; } = new();
 
     public void Dispose() => _shared.Dispose();
 

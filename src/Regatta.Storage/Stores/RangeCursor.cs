@@ -37,22 +37,20 @@ internal sealed unsafe class RangeCursor : ITableCursor
 
     public bool MoveNext()
     {
-        _onRecord = false;
-        _database.ThrowIfEnding();
-        if (_cacheBytesLeft < 0 && !_closed)
-        {
-            _cacheBytesLeft = long.MaxValue;
-            _records.StopCaching(Family.Data);
-        }
-        if (!_records.MoveNext()) return false;
-        ReadOnlySpan<byte> key = _records.Key, record = _records.Value;
-        _cacheBytesLeft -= key.Length + record.Length;
+        if (!Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record)) return false;
         Header = ValueRecord.Decode(record, key, _database.Directory, out ReadOnlySpan<byte> value);
         // Keeping the pointer is safe: the value is in native memory, which stays valid until the iterator moves.
         fixed (byte* start = value) _value = start;
         _valueLength = value.Length;
         _onRecord = true;
         return true;
+    }
+
+    public bool MoveNextKey(out int bytes)
+    {
+        _onRecord = Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record);
+        (bytes, _valueLength) = (key.Length + record.Length, 0);
+        return _onRecord;
     }
 
     public void Dispose()
@@ -62,6 +60,23 @@ internal sealed unsafe class RangeCursor : ITableCursor
         _onRecord = false;
         _records.Dispose();
         _view.CursorClosed();
+    }
+
+    private bool Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record)
+    {
+        key = record = default;
+        _onRecord = false;
+        _database.ThrowIfEnding();
+        if (_cacheBytesLeft < 0 && !_closed)
+        {
+            _cacheBytesLeft = long.MaxValue;
+            _records.StopCaching(Family.Data);
+        }
+        if (!_records.MoveNext()) return false;
+        key = _records.Key;
+        record = _records.Value;
+        _cacheBytesLeft -= key.Length + record.Length;
+        return true;
     }
 
     private static InvalidOperationException NoRecord() =>

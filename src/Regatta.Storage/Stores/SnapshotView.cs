@@ -27,6 +27,8 @@ internal sealed class SnapshotView : TableView, ITableView
 
     public override long Revision => _revision;
 
+    public TableCounts? Counts { get; init; }
+
     internal override nint Snapshot { get; }
 
     protected override nint ReadOptions => _readOptions;

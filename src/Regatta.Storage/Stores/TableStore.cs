@@ -29,6 +29,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     private readonly LatestView _latest;
     private readonly Durability _durability;
     private readonly PointReadCache _pointReads;
+    private readonly TableCounts _counts;
     private readonly Lock _writing = new();
     private TableBatch? _shelf;
     private volatile PublishedState _applied;
@@ -46,14 +47,15 @@ public sealed partial class TableStore : ITableStore, IDisposable
     // The database's FilesVersion when MergeSmallFiles last found nothing to merge.
     private long _mergedVersion = -1;
 
-    private TableStore(TableDatabase database, Changelog changelog, Durability durability, PointReadCache reads, in AppliedState applied)
+    private TableStore(TableDatabase database, Changelog changelog, Durability durability, StorageEnvironment node, in AppliedState applied)
     {
         _database = database;
         _changelog = changelog;
         _history = new KeyHistoryIndex(database);
         _applied = new PublishedState(applied);
         _durability = durability;
-        _pointReads = reads;
+        _pointReads = node.PointReads;
+        _counts = node.Counts.For(this);
         _pending = _published = applied.Revision;
         _latest = new LatestView(database, this);
         _purged = PurgedFile.Read(database.Directory).FirstOrDefault(NotPurged);
@@ -165,7 +167,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             FlushedFile.Verify(full, flushed, applied);
             Changelog changelog = Changelog.Load(database, environment, applied.Revision);
             Durability durability = new(database, flushed);
-            return new TableStore(database, changelog, durability, environment.PointReads, applied) { _damage = damage };
+            return new TableStore(database, changelog, durability, environment, applied) { _damage = damage };
         }
         catch
         {
@@ -314,7 +316,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     {
         using DatabaseLease lease = _database.Lease();
         long published = Volatile.Read(ref _published);
-        var view = new SnapshotView(_database);
+        var view = new SnapshotView(_database) { Counts = _counts };
         try
         {
             // If no write ran concurrently, the snapshot is at revision `published`. Otherwise, look up the revision in the snapshot

@@ -21,14 +21,21 @@ internal static class KvGetCommand
             RangeRequest request = range.Request(run, keys.Select(run), reading.Request(run, Consistency.Local));
             KeyValueParts view = range.View(run);
             KeyValuePrinter printer = new(new OutputSink(run.Context.Output), run.Format(), view);
-            using RegattaClient client = new(run.Connection with { Answered = printer.SetProvenance });
-            if (run.Format() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly && !view.CountOnly)
+            ClientOptions options = run.Connection with { Answered = printer.SetProvenance };
+            using RegattaClient client = new(options);
+            if (view.CountOnly)
+            {
+                await printer.PageAsync(await KeyCount.CountAsync(run, client, options, request, token), token);
+                await printer.EndAsync(token);
+                return ExitCode.Ok;
+            }
+            if (run.Format() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly)
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);
                 return reply.Kvs.Count > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : NotFound(run, request);
             }
             long found = await RangePrinter.PrintAsync(client, request, printer, token);
-            return found > 0 || view.CountOnly ? ExitCode.Ok : NotFound(run, request);
+            return found > 0 ? ExitCode.Ok : NotFound(run, request);
         });
     }
 

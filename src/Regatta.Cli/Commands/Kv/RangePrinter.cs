@@ -14,18 +14,18 @@ internal static class RangePrinter
         long found = 0;
         await foreach (RangeResponse page in Pages(client, request, token))
         {
-            found += request.CountOnly ? page.Count : page.Kvs.Count;
+            found += page.Kvs.Count;
             await printer.PageAsync(page, token);
         }
         await printer.EndAsync(token);
         return found;
     }
 
-    // A count or a single key needs only one response. A range is streamed in pages that are all from the same revision.
+    // A single key needs only one response. A range is streamed in pages that are all from the same revision.
     private static async IAsyncEnumerable<RangeResponse> Pages(
         RegattaClient client, RangeRequest request, [EnumeratorCancellation] CancellationToken token)
     {
-        if (request.CountOnly || request.RangeEnd.IsEmpty)
+        if (request.RangeEnd.IsEmpty)
         {
             yield return await client.Kv.RangeAsync(request, token);
             yield break;

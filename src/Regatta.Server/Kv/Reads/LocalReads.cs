@@ -20,6 +20,9 @@ internal sealed class LocalReads(
     ServedTables tables, SiteLeadership leadership, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
     TableArrivals arrivals, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
 {
+    // The page size of etcd's streams. It is small because Kubernetes opens one stream for each kind of resource at once.
+    private const int ChunkBytes = 256 << 10;
+
     private static readonly ServerError Compacted = new(ErrorKind.Compacted, "the requested revision was compacted; use a newer revision");
 
     private static readonly ServerError NotKept = new(
@@ -29,7 +32,7 @@ internal sealed class LocalReads(
 
     private readonly int _pageBytes = (int)options.PageBytes;
 
-    /// <summary>Limits concurrent IterateRange calls, because a slow client holds a page of memory and a read snapshot.</summary>
+    /// <summary>Limits concurrent streamed ranges, because a slow client holds a page of memory and a read snapshot.</summary>
     public ViewLimit Iterations { get; } = new((int)options.MaxIterations, "IterateRange");
 
     /// <summary>
@@ -80,9 +83,43 @@ internal sealed class LocalReads(
             using ITableView view = OpenView(table.Group.Reader, query.Revision);
             if (!Freshness.IsWithin(recency, arrived, timestamp, freshness.StalenessSince(timestamp, table)))
                 continue;
-            await SendPagesAsync(call, table, view, query.Range, send);
+            await SendPagesAsync(call, table, view, query.Range, _pageBytes, send);
             return new ReadOrigin(freshness.StalenessSince(timestamp, table));
         }
+    }
+
+    /// <summary>
+    /// Sends the answer to an unfiltered selection in key order as pages, from one consistent view. The last page has the total count.
+    /// </summary>
+    public async Task StreamAsync(
+        Call call, ByteString name, Selection selection, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+    {
+        ServedTable table = await FindAsync(call, name, recency);
+        Validation.ThrowOnLimits(selection.Keys, table.Limits);
+        using IDisposable slot = await AdmitStreamAsync(call, table, recency);
+        ITableReader reader = table.Group.Reader;
+        using ITableView view = selection.Revision > 0 ? SortedReads.OpenPast(reader, selection.Revision) : reader.OpenView();
+        ReplyHeader header = table.Header(selection.Revision > 0 ? reader.Revision : view.Revision);
+        RangeQuery range = new(selection.Keys, selection.CountOnly ? 0 : selection.Limit, selection.KeysOnly, selection.CountOnly);
+        long sent = 0;
+        await SendPagesAsync(call, table, view, range, Math.Min(ChunkBytes, _pageBytes), async (read, cancellationToken) =>
+        {
+            RangePage page = read.Page!;
+            sent += page.Count;
+            bool isPartial = page.More && sent != range.Limit;
+            long count = page.More && !isPartial ? (await scheduler.CountAsync(view, range.Keys, cancellationToken)).Count : sent;
+            await send(new ReadResult(header, page with { Count = count }) { IsPartial = isPartial }, cancellationToken);
+        });
+    }
+
+    private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, Recency recency)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        await leadership.TakeFirstRevisionAsync(table, deadline);
+        await freshness.WaitAsync(recency, table, deadline);
+        // etcd has no such limit, and its clients do not repeat a refused stream.
+        using CallDeadline queued = deadlines.Start(call, options.ApiStallTimeout);
+        return await Iterations.TakeAsync(queued.Token);
     }
 
     private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, Recency recency) =>
@@ -167,8 +204,9 @@ internal sealed class LocalReads(
         using ITableView view = OpenView(table.Group.Reader, query.Revision);
         try
         {
-            RangePage page = await scheduler.ReadAsync(
-                () => new RangeReader(view, query.Range, _pageBytes), isLarge: false, deadline.Token);
+            RangePage page = await (query.Range.CountsAll
+                ? scheduler.CountAsync(view, query.Range.Keys, deadline.Token)
+                : scheduler.ReadAsync(() => new RangeReader(view, query.Range, _pageBytes), false, query.IsCount(), deadline.Token));
             return new ReadResult(table.Header(view.Revision), page);
         }
         catch (RevisionCompactedException)
@@ -192,7 +230,8 @@ internal sealed class LocalReads(
         {
             CommandResult evaluated = txn.IsEtcd
                 ? TableQueries.EvaluateEtcd(view, txn, reader.Compacted)
-                : await scheduler.ReadAsync(() => new TxnReader(view, txn, _pageBytes), TxnCost.HasManyParts(txn), deadline.Token);
+                : await scheduler.ReadAsync(
+                    () => new TxnReader(view, txn, _pageBytes), TxnCost.HasManyParts(txn), txn.IsCount(), deadline.Token);
             return evaluated is TxnResult result
                 ? new ReadResult(table.Header(result.Revision), Page: null, await sorted.CompleteAsync(table, txn, result, deadline))
                 : throw Failures.Of(((TxnRefusedResult)evaluated).Reason).ToException();
@@ -205,12 +244,20 @@ internal sealed class LocalReads(
     }
 
     private async Task SendPagesAsync(
-        Call call, ServedTable table, ITableView view, RangeQuery range, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ServedTable table, ITableView view, RangeQuery range, int pageBytes, Func<ReadResult, CancellationToken, Task> send)
     {
         try
         {
-            using RangeReader reader = new(view, range, _pageBytes);
             using TimeLimit stalled = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Ending);
+            if (range.CountsAll)
+            {
+                RangePage count = await scheduler.CountAsync(view, range.Keys, call.Cancellation);
+                stalled.Restart(options.ApiStallTimeout);
+                await send(new ReadResult(table.Header(view.Revision), count), stalled.Token);
+                return;
+            }
+
+            using RangeReader reader = new(view, range, pageBytes);
             while (!reader.Finished)
             {
                 await scheduler.CollectAsync(reader.Advance, isLarge: false, call.Cancellation);

@@ -23,6 +23,12 @@ internal sealed class ReadPipeline(
     // way, waiting is faster than forwarding.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
 
+    // The default deadline of a count that has outlasted the usual one.
+    private static readonly TimeSpan CountDeadline = TimeSpan.FromHours(1);
+
+    private static readonly ServerError NotStreamable =
+        new(ErrorKind.Unimplemented, "a streamed range cannot be sorted, or filtered by revision; use Range instead");
+
     /// <summary>
     /// Runs a query. For a paged query, returns the first page. A local read of one key completes on the caller's thread.
     /// </summary>
@@ -59,6 +65,13 @@ internal sealed class ReadPipeline(
                 {
                     await replacedReads.PauseAsync(retries ??= deadlines.Start(call));
                 }
+                catch (ServerException e) when (e.Error.Kind == ErrorKind.DeadlineExceeded && query.IsCount()
+                    && call.Deadline == DateTime.MaxValue && call.DefaultDeadline is null)
+                {
+                    // If a single key can be read in time, only the counting was slow. It continues where it stopped.
+                    await ExecuteAsync(call, table, query.Probe(), recency);
+                    call.DefaultDeadline = CountDeadline;
+                }
                 finally
                 {
                     await confirmed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -74,11 +87,14 @@ internal sealed class ReadPipeline(
     /// <summary>
     /// Sends all pages of a range, all at the same revision. Each page is read only after the previous one has been sent.
     /// </summary>
+    /// <param name="query">A paged or a sorted range.</param>
     /// <param name="send">Sends a page. The call's session token is updated before the first page is sent.</param>
     public async Task<ReadOrigin> IterateAsync(
-        Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString table, Query query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Of(table.ToStringUtf8(), query));
+        if (query is Query.Sorted { Selection: { IsInKeyOrder: false } or { HasFilters: true } })
+            throw NotStreamable.ToException();
         Count(table, query);
         using CallDeadline retries = deadlines.Start(call);
         bool hasSent = false;
@@ -91,11 +107,17 @@ internal sealed class ReadPipeline(
                 ByteString source = choice?.Ring is null ? table : choice.RingName;
                 needed = await PrepareAsync(call, table, choice, query, needed);
                 await rings.ConfirmAsync(call, choice, query, needed);
+                if (query is not Query.Paged paged)
+                {
+                    await StreamAsync(call, source, (Query.Sorted)query, needed, SendAsync);
+                    return default;
+                }
+
                 if (needed.Consistency == ReadConsistency.Global)
                     leadership.ThrowIfHeld();
                 return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
-                    ? leaderSite.IterateAsync(Forwarded(call, source, query, needed), query, needed.NamedRevision, SendAsync)
-                    : local.IterateAsync(call, source, query, needed, SendAsync)));
+                    ? leaderSite.IterateAsync(Forwarded(call, source, query, needed), paged, needed.NamedRevision, SendAsync)
+                    : local.IterateAsync(call, source, paged, needed, SendAsync)));
             }
             catch (Exception e) when (!hasSent && rings.ShouldRepeat(call, table, choice, e))
             {
@@ -115,6 +137,22 @@ internal sealed class ReadPipeline(
                 return send(Finish(call, table, choice, query, needed, page), cancellationToken);
             }
         }
+    }
+
+    /// <summary>
+    /// Streams a sorted range from this node's replica. For a global read, only one key is read at the leader site: the replica is recent
+    /// enough once it has the revision of that reply.
+    /// </summary>
+    private async Task StreamAsync(
+        Call call, ByteString table, Query.Sorted query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+    {
+        if (recency.Consistency == ReadConsistency.Global)
+        {
+            long newest = (await RouteAsync(call, table, query.Probe(), recency)).Header.Revision;
+            recency = recency with { Consistency = ReadConsistency.Local, MinRevision = Math.Max(recency.MinRevision, newest) };
+        }
+
+        await local.StreamAsync(call, table, query.Selection, recency, send);
     }
 
     private void Count(ByteString table, Query query)

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Core.Queries;
 
 namespace Regatta.Server.Kv.Reads;
@@ -20,6 +21,11 @@ internal sealed class ReadScheduler(int atOnce)
 
     private SemaphoreSlim Started { get; } = new(MostStarted);
 
+    // Counts have limits of their own. They hold no records, and can run for so long that other reads must not queue after them.
+    private SemaphoreSlim StartedCounts { get; } = new(MostStarted);
+
+    private PartialResults CountResults { get; } = new(long.MaxValue);
+
     public PartialResults Results { get; init; } = new(long.MaxValue);
 
     /// <param name="resultBytes">The limit of <see cref="PartialResults"/>.</param>
@@ -33,22 +39,31 @@ internal sealed class ReadScheduler(int atOnce)
     /// <param name="open">Starts the read.</param>
     /// <param name="isLarge">Whether the request is expensive to process, so that even its first time slice must wait for a turn.</param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
-    public async ValueTask<T> ReadAsync<T>(Func<IAnswerReader<T>> open, bool isLarge, CancellationToken cancellationToken)
+    public ValueTask<T> ReadAsync<T>(Func<IAnswerReader<T>> open, bool isLarge, CancellationToken cancellationToken) =>
+        ReadAsync(open, isLarge, isCount: false, cancellationToken);
+
+    /// <summary>Counts the keys of a range in time slices.</summary>
+    public ValueTask<RangePage> CountAsync(ITableView view, KeyRange keys, CancellationToken cancellationToken) =>
+        ReadAsync(() => new KeyCounter(view, keys), isLarge: false, isCount: true, cancellationToken);
+
+    /// <param name="isCount">Whether the read only counts keys.</param>
+    public async ValueTask<T> ReadAsync<T>(Func<IAnswerReader<T>> open, bool isLarge, bool isCount, CancellationToken cancellationToken)
     {
-        using PartialResults.Read result = new(Results);
+        SemaphoreSlim started = isCount ? StartedCounts : Started;
+        using PartialResults.Read result = new(isCount ? CountResults : Results);
         IAnswerReader<T>? reader = open();
         bool isStarted = false;
         try
         {
             if (!isLarge && result.Advance(reader.Advance, FirstTurn))
                 return reader.Take();
-            isStarted = !result.MustWait && Started.Wait(0, CancellationToken.None);
+            isStarted = !result.MustWait && started.Wait(0, CancellationToken.None);
             if (!isStarted)
             {
                 reader.Dispose();
                 reader = null;
                 result.Discard();
-                await Started.WaitAsync(cancellationToken);
+                await started.WaitAsync(cancellationToken);
                 isStarted = true;
                 reader = open();
             }
@@ -60,7 +75,7 @@ internal sealed class ReadScheduler(int atOnce)
         {
             reader?.Dispose();
             if (isStarted)
-                Started.Release();
+                started.Release();
         }
     }
 

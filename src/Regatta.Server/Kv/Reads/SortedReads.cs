@@ -32,8 +32,10 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         long revision = selection.Revision > 0 ? reader.Revision : view.Revision;
         try
         {
-            RangePage page = await scheduler.ReadAsync(
-                () => new SelectionReader(view, selection, MostAnswerBytes), isLarge: false, deadline.Token);
+            // Count first, so that no records wait in memory meanwhile.
+            RangePage? total = selection.IsCount() ? await scheduler.CountAsync(view, selection.Keys, deadline.Token) : null;
+            RangePage page = total is not null && (selection.CountOnly || total.Count == 0) ? total : await scheduler.ReadAsync(
+                () => new SelectionReader(view, selection, MostAnswerBytes) { Total = total?.Count }, isLarge: false, deadline.Token);
             return new ReadResult(table.Header(revision), page);
         }
         catch (RevisionCompactedException)
@@ -98,7 +100,8 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     private static IEnumerable<long> PastRevisions(TxnCommand txn) => !txn.IsEtcd ? []
         : txn.Operations.OfType<TxnOp.Select>().Select(static read => read.Selection.Revision).Where(static revision => revision > 0);
 
-    private static ITableView OpenPast(ITableReader table, long revision)
+    /// <exception cref="ServerException">The revision cannot be read.</exception>
+    public static ITableView OpenPast(ITableReader table, long revision)
     {
         if (!table.Staging.Owns(revision))
             throw ServerError.OtherRing(revision).ToException();
