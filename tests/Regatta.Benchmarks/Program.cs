@@ -2,6 +2,7 @@ using Regatta.Benchmarks;
 using Regatta.Benchmarks.Compare;
 using Regatta.Benchmarks.Edge;
 using Regatta.Benchmarks.Fleet;
+using Regatta.Benchmarks.Large;
 using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Soak;
 
@@ -13,6 +14,7 @@ return args switch
     ["compare", .. var rest] => await Comparison.RunAsync(rest),
     ["soak", .. var rest] => await SoakRun.RunAsync(rest),
     ["edge", .. var rest] => await EdgeRun.RunAsync(rest),
+    ["large", .. var rest] => await LargeBenchmark.RunAsync(rest),
     ["release", .. var rest] => await ReleaseBenchmark.RunAsync(rest),
     ["fleet", .. var rest] => await FleetBenchmark.RunAsync(rest),
     [FleetWriter.Command, var address] => await FleetWriter.RunAsync(address),
@@ -38,6 +40,8 @@ static int Usage()
         {SoakRun.Usage}
 
         {EdgeRun.Usage}
+
+        {LargeBenchmark.Usage}
 
         {ReleaseBenchmark.Usage}
 

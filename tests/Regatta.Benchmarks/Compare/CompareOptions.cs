@@ -46,12 +46,12 @@ internal sealed record CompareOptions
         CompareOptions all = new() { IsSecure = arguments.Contains("--secure") };
         all = arguments.Where(static argument => argument != "--secure").Chunk(2).Aggregate(all, static (options, pair) => pair switch
         {
-            ["--regatta", var path] => options with { Regatta = Program(path) },
-            ["--etcd", var path] => options with { Etcd = Program(path) },
-            ["--baseline", var path] => options with { Baseline = Program(path) },
-            ["--go-regatta", var path] => options with { GoRegatta = Program(path) },
+            ["--regatta", var path] => options with { Regatta = ProgramAt(path) },
+            ["--etcd", var path] => options with { Etcd = ProgramAt(path) },
+            ["--baseline", var path] => options with { Baseline = ProgramAt(path) },
+            ["--go-regatta", var path] => options with { GoRegatta = ProgramAt(path) },
             ["--nats", _] when options.IsSecure => throw new FormatException("--nats cannot be combined with --secure"),
-            ["--nats", var path] => options with { Nats = Program(path) },
+            ["--nats", var path] => options with { Nats = ProgramAt(path) },
             ["--only", var parts] => options with { Only = [.. parts.Split(',')] },
             ["--pairs", var count] => options with { Pairs = Positive(count) },
             ["--seconds", var count] => options with { Duration = TimeSpan.FromSeconds(Positive(count)) },
@@ -67,10 +67,10 @@ internal sealed record CompareOptions
 
     public Site StartPeer(SiteShape shape) => Etcd is null ? new RegattaSite(Baseline!, shape) : new EtcdSite(Etcd, shape.Nodes, shape.Tls);
 
-    private static string Program(string path) =>
+    public static string ProgramAt(string path) =>
         File.Exists(path) ? Path.GetFullPath(path) : throw new FormatException($"there is no program {path}");
 
-    private static int Positive(string text) => int.TryParse(text, CultureInfo.InvariantCulture, out int number) && number > 0
+    public static int Positive(string text) => int.TryParse(text, CultureInfo.InvariantCulture, out int number) && number > 0
         ? number
         : throw new FormatException($"'{text}' is not a positive number");
 }

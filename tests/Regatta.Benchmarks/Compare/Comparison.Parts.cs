@@ -175,8 +175,6 @@ internal sealed partial class Comparison
     {
         await using RegattaSite one = new(options.Regatta, new(Nodes: 1)), other = new(options.Regatta, new(Nodes: 1));
         Side large = await (await SideOfAsync(one)).FilledAsync(10_000_000), small = await (await SideOfAsync(other)).FilledAsync(FewKeys);
-        await WarmUpAsync(Get, large, small);
-        _report.Add("gets at one node with 10^7 keys, against 20,000", await RatesAsync(large, small, Get, 64), Gate.RatioAtLeast(0.7));
         await WarmUpAsync(Put, large, small);
         LatencyHistogram all = new();
         _report.Add("puts at one node with 10^7 keys, against 20,000", await PairsAsync(large, small, PutAsync), Gate.RatioAtLeast(0.6));

@@ -1,5 +1,4 @@
 using Grpc.Core;
-using Grpc.Net.Client;
 using NATS.Client.Core;
 using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Sites;
@@ -24,7 +23,7 @@ internal sealed partial class Comparison(CompareOptions options, string peerName
         try
         {
             CompareOptions options = CompareOptions.Parse(arguments);
-            string peer = options.Etcd is { } etcd ? "etcd " + (await Site.RunAsync(etcd, "--version")).Split()[2] : "baseline";
+            string peer = options.Etcd is { } etcd ? await EtcdSite.NameAsync(etcd) : "baseline";
             using SiteCertificates? tls = options.IsSecure ? await SiteCertificates.CreateAsync(options.Regatta) : null;
             return await new Comparison(options, peer, tls).RunAsync() ? 0 : 1;
         }
@@ -93,29 +92,5 @@ internal sealed partial class Comparison(CompareOptions options, string peerName
     {
         foreach (Side side in sides)
             await LoadBenchmark.MeasureAsync(side.Load with { Duration = options.Warmup }, operation, 64);
-    }
-
-    /// <summary>A site, and the load that it gets.</summary>
-    private sealed record Side(Site Site, LoadOptions Load)
-    {
-        public GrpcChannel Connect() => Site.Connect(Load.Endpoints[0]);
-
-        /// <exception cref="IOException">Calls have failed, so the figures mean nothing.</exception>
-        public async Task<LoadResult> RunAsync(LoadOperation operation, int callers)
-        {
-            LoadResult result = await LoadBenchmark.MeasureAsync(Load.For(callers), operation, callers);
-            await Console.Error.WriteLineAsync($"{result.ToRow()}  {Site.Program}");
-            return result is { Errors: 0, Misses: 0 }
-                ? result
-                : throw new IOException($"{Site.Program}: {result.FirstError ?? "gets found no value"}");
-        }
-
-        /// <summary>Writes all keys of the load.</summary>
-        public async Task<Side> FilledAsync(int keys)
-        {
-            LoadOptions load = Load with { Keys = keys };
-            await LoadBenchmark.PreloadAsync(load with { Callers = [1024] });
-            return this with { Load = load };
-        }
     }
 }

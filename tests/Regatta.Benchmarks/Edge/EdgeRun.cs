@@ -48,8 +48,7 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
             await leader.SpreadAsync(Tables);
             using RegattaClient writer = Connect(leader);
             EdgeRange[] ranges = await FillAsync(writer, mebibytes);
-            string heapLimit = $"DOTNET_GCHeapHardLimit={(LimitMiB << 20) / 4 * 3:X}";
-            await using RegattaSite follower = new(leader.Program, new(Nodes: 1, Follows: leader) { Environment = [heapLimit] })
+            await using RegattaSite follower = new(leader.Program, new SiteShape(Nodes: 1, Follows: leader).InContainer(LimitMiB))
             {
                 StartTimeout = TimeSpan.FromMinutes(10),
             };

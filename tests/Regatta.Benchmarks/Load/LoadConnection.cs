@@ -27,7 +27,8 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
     private readonly byte[] _input = new byte[1 << 20];
     private readonly Dictionary<uint, Call> _calls = [];
     private readonly Queue<int> _idle = new(Enumerable.Range(0, callers).Where(caller => caller % options.Connections == index));
-    private readonly Random _random = new(index);
+    // Without a seed, or each run would read the keys that the last one has left in the caches.
+    private readonly Random _random = new();
     private uint _nextStream = 1;
     private int _maxStreams = 100;
     private long _sendWindow = ushort.MaxValue;

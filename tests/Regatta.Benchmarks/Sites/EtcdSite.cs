@@ -8,10 +8,10 @@ using static Regatta.Benchmarks.Sites.SiteCertificates;
 
 namespace Regatta.Benchmarks.Sites;
 
-/// <summary>A cluster of etcd with its default options. <c>etcdctl</c> must be in the program's directory.</summary>
+/// <summary>A cluster of etcd. <c>etcdctl</c> must be in the program's directory.</summary>
 internal sealed class EtcdSite : Site
 {
-    public EtcdSite(string program, int nodes, SiteCertificates? tls) : base(program, nodes, tls)
+    public EtcdSite(string program, int nodes, SiteCertificates? tls, params string[] options) : base(program, nodes, tls)
     {
         ImmutableArray<IPEndPoint> peers = FreeEndpoints(nodes);
         string members = string.Join(',', peers.Select((peer, node) => $"n{node}={Scheme}://{peer}"));
@@ -21,10 +21,13 @@ internal sealed class EtcdSite : Site
             Start([
                 $"--name=n{node}", $"--listen-client-urls={forClients}", $"--advertise-client-urls={forClients}",
                 $"--listen-peer-urls={forPeers}", $"--initial-advertise-peer-urls={forPeers}",
-                $"--initial-cluster={members}", "--log-level=error", .. TlsOptions(),
+                $"--initial-cluster={members}", "--log-level=error", .. TlsOptions(), .. options,
             ]);
         }
     }
+
+    /// <summary>Such as "etcd 3.6.13".</summary>
+    public static async Task<string> NameAsync(string program) => "etcd " + (await RunAsync(program, "--version")).Split()[2];
 
     public override async Task<LoadOptions> AtLeaderAsync()
     {
@@ -48,6 +51,13 @@ internal sealed class EtcdSite : Site
 
     public override async Task PutAsync(GrpcChannel channel, string key, ByteString value) =>
         await new KV.KVClient(channel).PutAsync(new() { Key = ByteString.CopyFromUtf8(key), Value = value });
+
+    public override async Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records)
+    {
+        IEnumerable<RequestOp> puts =
+            records.Select(static one => new RequestOp { RequestPut = new() { Key = one.Key, Value = one.Value } });
+        return (await new KV.KVClient(channel).TxnAsync(new() { Success = { puts } })).Succeeded;
+    }
 
     private string[] TlsOptions() => Tls is null ? [] :
     [

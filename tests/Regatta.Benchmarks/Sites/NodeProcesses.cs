@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using System.Diagnostics;
+using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
 using Regatta.Benchmarks.Load;
@@ -44,6 +45,10 @@ internal abstract class NodeProcesses : IAsyncDisposable
         return process.ExitCode == 0 ? printed : throw new IOException($"{string.Join(' ', command)} ended with {process.ExitCode}");
     }
 
+    /// <summary>The space that the nodes' files take. A file with several links counts once.</summary>
+    public async Task<int> DiskMiBAsync() =>
+        int.Parse(await RunAsync("sh", "-c", "du -sm \"$0\" 2>/dev/null | cut -f1", Directory), CultureInfo.InvariantCulture);
+
     public virtual async ValueTask DisposeAsync()
     {
         _nodes.ForEach(static node => node.Kill());
@@ -80,7 +85,7 @@ internal abstract class NodeProcesses : IAsyncDisposable
 
     /// <summary>Repeats a call until a node answers it.</summary>
     /// <exception cref="IOException">A node has ended, or there was no answer in time.</exception>
-    protected async Task<T> RetryAsync<T, TFailure>(Func<Task<T>> call) where TFailure : Exception
+    public async Task<T> RetryAsync<T, TFailure>(Func<Task<T>> call) where TFailure : Exception
     {
         for (long began = Stopwatch.GetTimestamp(); ; await Task.Delay(TimeSpan.FromMilliseconds(100), TimeProvider.System))
         {

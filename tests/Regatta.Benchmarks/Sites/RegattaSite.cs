@@ -7,6 +7,7 @@ using Grpc.Net.Client;
 using Regatta.Benchmarks.Load;
 using Regatta.Protocol.V1;
 using static Regatta.Benchmarks.Sites.SiteCertificates;
+using RequestOp = Regatta.Protocol.Mvcc.RequestOp;
 using TablesClient = Regatta.Protocol.V1.Tables.TablesClient;
 
 namespace Regatta.Benchmarks.Sites;
@@ -26,6 +27,9 @@ internal sealed record SiteShape(int Nodes = 3, bool HasEtcdPort = false, bool I
 
     /// <summary>0 to 19, as for <c>nice</c>.</summary>
     public int Niceness { get; init; }
+
+    /// <summary>Sets the heap limit that .NET derives in a container of this size. A node derives its other limits from that.</summary>
+    public SiteShape InContainer(int mebibytes) => this with { Environment = [$"DOTNET_GCHeapHardLimit={(mebibytes << 20) / 4 * 3:X}"] };
 }
 
 /// <summary>A site of Regatta or Go Regatta, which have the same API and nearly the same options.</summary>
@@ -87,10 +91,28 @@ internal sealed class RegattaSite : Site
         return load with { Table = "t", Tables = tables, Keys = load.Keys / tables };
     }
 
-    public override string[] GetCommand(string key) => [Program, "kv", "get", key, .. CommandOptions()];
+    public override string[] GetCommand(string key) => Command($"kv get {key}");
+
+    /// <summary>The program and arguments that run a command at the first node. Spaces separate the line's arguments.</summary>
+    public string[] Command(string line) => [Program, .. line.Split(' ', StringSplitOptions.RemoveEmptyEntries), .. CommandOptions()];
 
     public override async Task PutAsync(GrpcChannel channel, string key, ByteString value) => await new KV.KVClient(channel).PutAsync(
         new() { Table = ByteString.CopyFromUtf8(Default), Key = ByteString.CopyFromUtf8(key), Value = value });
+
+    public override async Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records)
+    {
+        TxnRequest request = new() { Table = ByteString.CopyFromUtf8(Default) };
+        request.Success.AddRange(records.Select(static one => new RequestOp { RequestPut = new() { Key = one.Key, Value = one.Value } }));
+        return (await new KV.KVClient(channel).TxnAsync(request, deadline: LoadBenchmark.Deadline())).Succeeded;
+    }
+
+    /// <summary>Completes when all nodes serve what the other site has in its default table now.</summary>
+    public async Task CatchUpAsync(RegattaSite other)
+    {
+        RangeRequest read = new() { Table = ByteString.CopyFromUtf8(Default), Key = ByteString.CopyFrom(1), Linearizable = true };
+        RangeResponse reply = await other.UntilAnsweredAsync(other.Endpoints[0], channel => new KV.KVClient(channel).RangeAsync(read));
+        await UntilServedAsync(Default, (long)reply.Header.Revision);
+    }
 
     /// <summary>The values that a key of the default table gets from now on.</summary>
     public async IAsyncEnumerable<ByteString> WatchAsync(string key)

@@ -29,6 +29,9 @@ internal abstract class Site(string program, int nodes, SiteCertificates? tls) :
     /// <summary>Writes to the default table.</summary>
     public abstract Task PutAsync(GrpcChannel channel, string key, ByteString value);
 
+    /// <summary>Writes to the default table in one transaction, and returns whether it succeeded.</summary>
+    public abstract Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records);
+
     public GrpcChannel Connect(IPEndPoint node, string user = SiteCertificates.User) => GrpcChannel.ForAddress($"{Scheme}://{node}", new()
     {
         HttpHandler = new SocketsHttpHandler { SslOptions = tls?.StoreOf(user).Current.ForClient(SiteCertificates.Node) },
