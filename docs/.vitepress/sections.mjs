@@ -37,6 +37,7 @@ export const sections = {
     'docs/how-to/identity-providers.md': 'Identity providers',
     'docs/how-to/tables-per-site.md': 'Tables per site',
     'docs/how-to/quotas.md': 'Quotas',
+    'docs/how-to/large-tables.md': 'Large tables',
     'docs/how-to/add-site.md': 'Add a site',
     'docs/how-to/status.md': 'Check health',
     'docs/how-to/many-sites.md': 'Keep track of many sites',

@@ -92,7 +92,7 @@ internal sealed partial class CallRunner
         {
             if (mayFailOver && await Reviews.AfterRefusalAsync(attempt.Node, e, token))
                 return Step.TryNext;
-            Note(attempt, e.Trailers);
+            NoteFailure(attempt, e);
             return !hasStarted && RestartsSession(attempt, e) ? Step.TryNext : throw FailureOf(attempt, e, isWrite: false);
         }
     }

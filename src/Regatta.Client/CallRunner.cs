@@ -186,7 +186,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
                 // If the endpoint timed out or is unavailable, send future calls to another one. This call does not fail over.
                 if (e.StatusCode == StatusCode.DeadlineExceeded || Failure.IsUnavailable(e))
                     Leave(attempt, e);
-                Note(attempt, e.Trailers);
+                NoteFailure(attempt, e);
                 if (!RestartsSession(attempt, e))
                     throw FailureOf(attempt, e, isWrite);
             }
@@ -228,6 +228,18 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         return headers;
     }
 
+    private static bool RefusesSession(in Attempt attempt, RpcException e) =>
+        attempt.Session is not null && e.StatusCode == StatusCode.FailedPrecondition
+        && e.Trailers.GetValue(SessionToken.MetadataName) is { } token && token != attempt.Sent;
+
+    private void NoteFailure(in Attempt attempt, RpcException e)
+    {
+        if (attempt.Session is { CanRestart: false } session && RefusesSession(attempt, e))
+            session.IsRefused = true;
+        else
+            Note(attempt, e.Trailers);
+    }
+
     private void Note(in Attempt attempt, Metadata trailers)
     {
         if (attempt.Session is { } session && trailers.GetValue(SessionToken.MetadataName) is { } token)
@@ -250,8 +262,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     /// </remarks>
     private bool RestartsSession(in Attempt attempt, RpcException refused)
     {
-        bool restarts = options.Session is null && attempt.Session is not null && refused.StatusCode == StatusCode.FailedPrecondition
-            && refused.Trailers.GetValue(SessionToken.MetadataName) is { } token && token != attempt.Sent;
+        bool restarts = options.Session is null && RefusesSession(attempt, refused);
         if (restarts)
             options.SessionRestarted?.Invoke(refused.Status.Detail);
         return restarts;

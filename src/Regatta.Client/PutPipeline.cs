@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Protocol.Mvcc;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Client;
@@ -21,20 +22,23 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
 
     private const int KeptFailures = 100;
 
-    private static readonly TimeSpan RetryInterval = TimeSpan.FromMilliseconds(200);
-
     private readonly ByteString _table = ByteString.CopyFromUtf8(table);
     private readonly PutWindow _window = new(window, MaxBytesInFlight);
     private readonly Lock _lock = new();
-    private readonly Dictionary<ByteString, Task> _inFlight = [];
+    private readonly Dictionary<ByteString, Batch> _pending = [];
     private readonly List<PutFailure> _failures = [];
     private readonly HashSet<ByteString> _unsettled = [];
     private long _written;
     private long _failed;
+    private Batch _open = new();
+
+    // The lowest position whose failure ends the run.
+    private long _stopPosition = long.MaxValue;
     private volatile bool _stop;
 
     /// <summary>
-    /// How long to retry a put if the site stops answering, for example during an election. By default, puts are not retried.
+    /// How long to retry a put if the site stops answering, for example during an election, or limits the write rate. By default,
+    /// puts are not retried.
     /// </summary>
     /// <remarks>
     /// If a put gets no reply, retrying can apply it twice. The pipeline also fails any later record with the same key, because the
@@ -50,6 +54,11 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// <summary>Number of acknowledged puts. Any thread may read it during the run.</summary>
     public long Written => Interlocked.Read(ref _written);
 
+    /// <summary>Whether consecutive records share a transaction. The window then counts transactions.</summary>
+    internal bool UsesBatches { get; init; }
+
+    private BulkWrites Writes => field ??= new BulkWrites(client.Clock, RetryFor);
+
     /// <summary>
     /// Writes the records, and stops early if a put fails or <paramref name="token"/> is cancelled. Always waits for the puts in flight to
     /// finish or time out, so every record before the first reported failure is known to be written.
@@ -61,17 +70,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     {
         try
         {
-            await foreach (PutRecord record in records.WithCancellation(token))
-            {
-                await PredecessorOf(record.Key);
-                await _window.EnterAsync(SizeOf(record), token);
-                if (_stop)
-                {
-                    _window.Leave(SizeOf(record));
-                    break;
-                }
-                Start(record, skipRefused, token);
-            }
+            await ReadAsync(records, skipRefused, token);
         }
         catch (OperationCanceledException) when (token.IsCancellationRequested)
         {
@@ -84,102 +83,152 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         return new PutPipelineResult(Written, _failed, [.. _failures.OrderBy(failure => failure.Position)], token.IsCancellationRequested);
     }
 
-    private static long SizeOf(PutRecord record) => record.Key.Length + record.Value.Length;
+    private static int SizeOf(PutRecord record) => BulkWrites.SizeOf(record.Key.Length, record.Value.Length);
 
-    private Task PredecessorOf(ByteString key)
+    private async Task ReadAsync(IAsyncEnumerable<PutRecord> records, bool skipRefused, CancellationToken token)
     {
-        lock (_lock)
-            return _inFlight.GetValueOrDefault(key, Task.CompletedTask);
+        await using IAsyncEnumerator<PutRecord> source = records.GetAsyncEnumerator(token);
+        while (!_stop && !token.IsCancellationRequested)
+        {
+            ValueTask<bool> next = source.MoveNextAsync();
+            // Do not hold records back while the source is waiting for input.
+            if (!next.IsCompletedSuccessfully)
+                await FlushAsync(skipRefused, token);
+            if (!await next)
+                break;
+            // A key is in at most one pending batch, and at most once. That keeps its records in order, each with its own revision.
+            while (TryAdd(source.Current) is { } predecessor)
+            {
+                await FlushAsync(skipRefused, token);
+                await predecessor.Done.Task;
+            }
+            if (!UsesBatches || _open.Bytes >= Writes.BatchBytes)
+                await FlushAsync(skipRefused, token);
+        }
+        await FlushAsync(skipRefused, token);
     }
 
-    private void Start(PutRecord record, bool skipRefused, CancellationToken token)
+    /// <summary>Adds a record to the open batch, or returns the pending batch that has its key.</summary>
+    private Batch? TryAdd(PutRecord record)
     {
-        TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_lock)
-            _inFlight.Add(record.Key, done.Task);
-        // There is no need to await this task: RunAsync waits for all puts in flight before it returns, and PutAsync never throws.
-        _ = PutAsync(record, skipRefused, done, token);
+        {
+            if (!_pending.TryAdd(record.Key, _open))
+                return _pending[record.Key];
+        }
+        _open.Records.Add(record);
+        _open.Bytes += SizeOf(record);
+        return null;
     }
 
-    private async Task PutAsync(PutRecord record, bool skipRefused, TaskCompletionSource done, CancellationToken token)
+    /// <summary>Starts to write the open batch when the window has room. Never throws, because the source may be in a read.</summary>
+    private async Task FlushAsync(bool skipRefused, CancellationToken token)
+    {
+        if (_open.Records.Count == 0)
+            return;
+        (Batch batch, _open) = (_open, new Batch());
+        await _window.EnterAsync(batch.Bytes, CancellationToken.None);
+        // There is no need to await this task: RunAsync drains the window before it returns, and the task never throws.
+        _ = WriteInWindowAsync(batch, skipRefused, token);
+    }
+
+    private async Task WriteInWindowAsync(Batch batch, bool skipRefused, CancellationToken token)
+    {
+        if (!_stop)
+            await WriteAsync(batch.Records, skipRefused, token);
+        lock (_lock)
+        {
+            foreach (PutRecord record in batch.Records)
+                _pending.Remove(record.Key);
+        }
+        batch.Done.SetResult();
+        _window.Leave(batch.Bytes);
+    }
+
+    /// <summary>Writes records in one call. If the node rejects it, bisects them, so that each record gets its own error.</summary>
+    private async Task WriteAsync(List<PutRecord> records, bool skipRefused, CancellationToken token)
+    {
+        // Records before a failure must still be written, because the caller resumes at the failure.
+        if (token.IsCancellationRequested || records[0].Position > Volatile.Read(ref _stopPosition))
+            return;
+        bool isUnsettled;
+        lock (_lock)
+            isUnsettled = _unsettled.Count > 0 && records.Exists(record => _unsettled.Contains(record.Key));
+        if ((isUnsettled ? UnsettledError() : await TrySendAsync(records, token)) is not { } error)
+        {
+            Interlocked.Add(ref _written, records.Count);
+        }
+        else if (records.Count > 1 && (isUnsettled || Writes.IsRejection(error)))
+        {
+            await WriteAsync(records[..(records.Count / 2)], skipRefused, token);
+            await WriteAsync(records[(records.Count / 2)..], skipRefused, token);
+        }
+        else
+        {
+            foreach (PutRecord record in records)
+                Fail(record, error, skipRefused && Writes.IsRejection(error));
+        }
+    }
+
+    /// <summary>Sends one call, and retries transient failures for up to <c>RetryFor</c>. Returns the error, if any.</summary>
+    /// <param name="token">Stops the retries, but does not cancel a call in flight.</param>
+    private async Task<Exception?> TrySendAsync(List<PutRecord> records, CancellationToken token)
     {
         try
         {
-            await SendAsync(new PutRequest { Table = _table, Key = record.Key, Value = record.Value }, token);
-            Interlocked.Increment(ref _written);
+            await Writes.RetryAsync(() => Writes.MeasureAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)), MayRetry);
+            return null;
         }
         catch (Exception e)
         {
-            Fail(record, e, skipRefused && e is RegattaException { Kind: FailureKind.Refused });
+            return e;
         }
-        finally
+
+        bool MayRetry(RegattaException e)
         {
-            lock (_lock)
-                _inFlight.Remove(record.Key);
-            done.SetResult();
-            _window.Leave(SizeOf(record));
+            if (e.Kind == FailureKind.OutcomeUnknown)
+            {
+                lock (_lock)
+                    _unsettled.UnionWith(records.Select(static record => record.Key));
+            }
+            return !_stop && !token.IsCancellationRequested;
         }
     }
 
-    /// <summary>Sends one put, and retries transient failures for up to <c>RetryFor</c>.</summary>
-    /// <param name="token">Stops the retries, but does not cancel a call in flight.</param>
-    private async Task SendAsync(PutRequest request, CancellationToken token)
+    private Task SendAsync(List<PutRecord> records)
     {
-        ThrowIfUnsettled(request.Key);
-        long began = client.Clock.GetTimestamp();
-        RegattaException? lost = null;
-        while (true)
-        {
-            try
-            {
-                await client.Kv.PutAsync(request, CancellationToken.None);
-                return;
-            }
-            catch (RegattaException e)
-            {
-                if (e.Kind == FailureKind.OutcomeUnknown)
-                {
-                    lost = e;
-                    lock (_lock)
-                        _unsettled.Add(request.Key);
-                }
-
-                // Do not retry an unreachable site if no put has ever reached it, because the address is probably wrong.
-                bool isTransient = e.Kind is not (FailureKind.Refused or FailureKind.Applied)
-                    && (Written > 0 || lost is not null || e.Kind != FailureKind.Unreachable);
-                if (!isTransient || _stop || token.IsCancellationRequested || client.Clock.GetElapsedTime(began) >= RetryFor)
-                    throw lost ?? e;
-            }
-
-            await Task.Delay(RetryInterval, client.Clock, CancellationToken.None);
-        }
+        if (records is [var only])
+            return client.Kv.PutAsync(new PutRequest { Table = _table, Key = only.Key, Value = only.Value }, CancellationToken.None);
+        IEnumerable<RequestOp> puts =
+            records.Select(static put => new RequestOp { RequestPut = new() { Key = put.Key, Value = put.Value } });
+        return client.Kv.TxnAsync(new TxnRequest { Table = _table, Success = { puts } }, CancellationToken.None);
     }
 
-    private void ThrowIfUnsettled(ByteString key)
-    {
-        lock (_lock)
-        {
-            if (_unsettled.Contains(key))
-            {
-                throw new RegattaException(
-                    FailureKind.OutcomeUnknown, StatusCode.Aborted,
-                    "an earlier put of this key got no reply; it may still be applied, and would then overwrite this one",
-                    "wait until the site is healthy again");
-            }
-        }
-    }
+    private static RegattaException UnsettledError() => new(
+        FailureKind.OutcomeUnknown, StatusCode.Aborted,
+        "an earlier put of this key got no reply; it may still be applied, and would then overwrite this one",
+        "wait until the site is healthy again");
 
     private void Fail(PutRecord record, Exception error, bool goOn)
     {
-        if (!goOn)
-            _stop = true;
         lock (_lock)
         {
+            if (!goOn)
+                (_stop, _stopPosition) = (true, Math.Min(_stopPosition, record.Position));
             // Store only the first KeptFailures failures, plus any that stop the run. The list stays bounded, because no new put starts
             // after such a failure.
             if (_failed++ < KeptFailures || !goOn)
                 _failures.Add(new PutFailure(record.Position, error));
         }
+    }
+
+    private sealed class Batch
+    {
+        public List<PutRecord> Records { get; } = [];
+
+        public int Bytes { get; set; }
+
+        public TaskCompletionSource Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
     }
 }
 

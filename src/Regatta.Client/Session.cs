@@ -39,6 +39,12 @@ public sealed class Session
         }
     }
 
+    /// <summary>Whether the session continues with the token that a node offers after a table has lost its revisions.</summary>
+    internal bool CanRestart { get; private init; } = true;
+
+    /// <summary>Whether a node has refused this session, which cannot restart.</summary>
+    internal bool IsRefused { get; set; }
+
     /// <summary>Starts a new, empty session.</summary>
     public static Session Begin() => new(SessionToken.Empty, changed: null);
 
@@ -52,6 +58,9 @@ public sealed class Session
         SessionToken.TryParse(token, out SessionToken? seen, out string? problem)
             ? new Session(seen, changed)
             : throw new FormatException($"the session token is not valid: {problem}");
+
+    /// <summary>Starts a session in which every call fails, not just the first, once its table is replaced or loses revisions.</summary>
+    internal static Session BeginWithoutRestart() => new(SessionToken.Empty, changed: null) { CanRestart = false };
 
     /// <summary>
     /// Updates the session with the token from a response. The new token normally replaces the current one, because merging would bring

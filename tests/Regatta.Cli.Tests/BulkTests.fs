@@ -219,7 +219,38 @@ let private load =
                   let text = String.concat "\n" [ record "a" "1"; record "b" "2" ]
                   let! result = Run.atWithInput site (Bytes.ofText text) [ "import"; "-"; "--continue"; "--retry-for"; "1ms" ]
                   Expect.equal result.Code ExitCode.OutcomeUnknown "exit code"
-                  Expect.stringContains result.Errors "line 2: lost (the write may have been applied" "why"
+                  Expect.stringContains result.Errors "lines 1 to 2: lost (the write may have been applied" "why"
+              })
+
+          testCaseTask "retries a batch whose reply was lost, and stops before another record of one of its keys" (fun () ->
+              task {
+                  use! site = start ()
+
+                  site.State.Fault <-
+                      fun _ _ -> if site.State.Calls.Count = 1 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
+
+                  let text = String.concat "\n" [ for i in [ 1..100 ] @ [ 2; 101 ] -> record $"k{i}" "v" ]
+                  let! result = Run.atWithInput site (Bytes.ofText text) [ "import"; "-"; "--concurrency"; "1" ]
+                  Expect.equal (result.Code, result.Output) (ExitCode.OutcomeUnknown, "written 100\nfailed 1\n") result.Errors
+                  Expect.stringContains result.Errors "line 101: an earlier put of this key got no reply" "why"
+              })
+
+          testCaseTask "--prune resumes a comparison whose stream breaks" (fun () ->
+              task {
+                  use! site = start ()
+
+                  for i in 1..9 do
+                      site.State.Put(ByteString.CopyFromUtf8 $"k{i}", ByteString.CopyFromUtf8 "v") |> ignore
+
+                  site.State.Fault <-
+                      fun _ key -> if key = Bytes.ofText "k5" then refuseWith StatusCode.Unavailable "stopping" else Task.CompletedTask
+
+                  let text = String.concat "\n" [ for i in 1..8 -> record $"k{i}" "v" ]
+
+                  let! result =
+                      Run.atWithInput site (Bytes.ofText text) [ "import"; "-"; "--prune"; "--dry-run"; "--max-delete-percent=12" ]
+
+                  Expect.stringContains result.Output "0 to create, 0 to update, 1 to delete, 8 unchanged" result.Errors
               })
 
           testCaseTask "that is interrupted reports what is written" (fun () ->
@@ -237,7 +268,7 @@ let private load =
                   let! result = Run.withSetup setup [ "import"; "-"; "--concurrency"; "4" ]
                   Expect.equal result.Code ExitCode.Interrupted "exit code"
                   Expect.equal result.Output $"written {site.State.Keys.Count}\nfailed 0\n" "the count"
-                  Expect.isLessThan site.State.Keys.Count 25 "it stopped within the window"
+                  Expect.isLessThan site.State.Keys.Count 125 "it stopped within the window of four batches"
               })
 
           testCaseTask "shows its progress on a terminal's standard error, without colours when NO_COLOR says so" (fun () ->
@@ -246,12 +277,24 @@ let private load =
                   let text = String.concat "\n" [ for i in 1..200 -> record $"k{i}" "v" ]
 
                   let load environment terminal =
-                      Run.withSetup
-                          { Run.plain with
-                              Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] @ environment
-                              Input = Bytes.ofText text
-                              Terminal = terminal }
-                          [ "import"; "-" ]
+                      task {
+                          // The bar appears only for long work, so the writes wait for it.
+                          let drawn = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+                          site.State.Fault <- fun _ _ -> if terminal then drawn.Task else Task.CompletedTask
+                          use output = new MemoryStream()
+
+                          use screen =
+                              { new StringWriter() with
+                                  member _.Write(part: string) =
+                                      base.Write part
+                                      if part.Contains "records" then drawn.TrySetResult() |> ignore }
+
+                          let variables = ("REGATTA_ENDPOINTS", site.Endpoint) :: environment
+                          let setup = { Run.plain with Environment = variables; Input = Bytes.ofText text; Terminal = terminal }
+                          let context = Run.context setup output screen
+                          let! code = Regatta.Cli.CommandLine.RunAsync([| "import"; "-" |], context, CancellationToken.None)
+                          return { Run.Code = code; Run.Bytes = output.ToArray(); Run.Errors = string screen }
+                      }
 
                   let coloured = System.Text.RegularExpressions.Regex @"\x1b\[[0-9;]*m"
                   let! shown = load [] true

@@ -162,8 +162,10 @@ let private recreated =
         use errors = new StringWriter()
         let context = Run.contextWith (pipe.Reader.AsStream()) shell.Setup Stream.Null errors
         let import = Regatta.Cli.CommandLine.RunAsync("import - -t t --concurrency 1".Split ' ', context, CancellationToken.None)
-        // Once b is in the table, the import has received the reply for a.
-        List.iter send [ "a"; "b" ]
+        // The import does not wait for a full batch. Once b is in the table, it has received the reply for a.
+        send "a"
+        shell.Do "kv get a -t t --min-revision 1"
+        send "b"
         shell.Do "kv get b -t t --min-revision 2"
         List.iter shell.Do [ "table delete t --yes"; "table create t" ]
         send "c"

@@ -243,10 +243,21 @@ type KvService(state: State) =
                 lock state (fun () -> state.UnderWay <- state.UnderWay - 1)
         }
 
-    override _.Txn(_, _) =
+    /// Supports only puts. The fault sees each key, before any of them is written.
+    override _.Txn(request, _) =
         task {
-            do! state.Enter("Txn", ByteString.Empty)
-            return raise (RpcException(Status(StatusCode.Unimplemented, "")))
+            if request.Compare.Count > 0 || request.Success.Count = 0 then
+                do! state.Enter("Txn", ByteString.Empty)
+                raise (RpcException(Status(StatusCode.Unimplemented, "")))
+
+            checkTable request.Table
+            let puts = [ for operation in request.Success -> operation.RequestPut ]
+
+            for put in puts do
+                do! state.Enter("Txn", put.Key)
+
+            lock state (fun () -> puts |> List.iter (fun put -> state.Put(put.Key, put.Value) |> ignore))
+            return TxnResponse(Header = state.Header, Succeeded = true)
         }
 
     override _.DeleteRange(request, _) =

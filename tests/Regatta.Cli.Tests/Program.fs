@@ -41,6 +41,7 @@ let main argv =
               ApplyTests.all
               DiffAndExportTests.all
               LargeTableTests.tests
+              Tier.medium ImportTests.tests
               SyncTests.all
               FileTreeTests.all
               FileSyntaxTests.all

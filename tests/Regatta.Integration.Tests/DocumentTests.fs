@@ -316,12 +316,26 @@ let private developer =
                 run page (shellLines (read page)) (adapt "127.0.0.1:8443") scratch adapt
             })
 
+let private largeTables =
+    let page = "docs/how-to/large-tables.md"
+
+    Case.ofTask $"the commands of {page} load and refresh Debian's GeoIP data, and read it at a follower site" (fun () ->
+        task {
+            Machine.needsCommand page "apt-get"
+            use scratch = new Scratch()
+            let! dev, _ = startDev scratch "regatta dev --sites eu,us,asia"
+            use _ = dev
+            let lines = shellLines (read page) |> List.updateAt 1 "export REGATTA_DEV_DIR=/tmp/dev REGATTA_CONTEXT=dev-eu"
+            run page lines "" scratch _.Replace("/tmp/", scratch.Path + "/")
+        })
+
 let tests =
     testList
         "documents"
         [ links
           Tier.medium http
           Tier.medium files
+          Tier.medium largeTables
           safeToPaste
           Tier.long threeRegions
           Tier.long stagedRelease

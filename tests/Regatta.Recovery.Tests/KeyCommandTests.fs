@@ -105,6 +105,8 @@ let private load =
             let file = fleet.Path "records"
             File.WriteAllLines(file, [ for i in 1..10_000 -> $"{{\"key\": \"k{i}\", \"value\": \"v\"}}" ])
             do! succeeds (run "table move-leader default --to 1")
+            // The limit keeps the import running until the kill.
+            do! succeeds (run "limit set write-rate * 10/s")
             let loading = run $"import {file}"
 
             do!
@@ -115,6 +117,14 @@ let private load =
                     })
 
             do! site.Head.Process.Kill()
+
+            do!
+                until "the limit is removed" (fun () ->
+                    task {
+                        let! removed = run "limit set write-rate * unlimited"
+                        return removed.Code = 0
+                    })
+
             let! report = output loading
             let! keys = count ()
             Expect.equal (report, keys) ("written 10000\nfailed 0", "10000") "report and keys"

@@ -24,8 +24,9 @@ internal sealed class LoadReport
 
     public int Code => _errors switch
     {
-        [] => _interrupted ? ExitCode.Interrupted : ExitCode.Ok,
         _ when _errors.Any(error => error.ExitCode == ExitCode.OutcomeUnknown) => ExitCode.OutcomeUnknown,
+        _ when _interrupted => ExitCode.Interrupted,
+        [] => ExitCode.Ok,
         _ => _errors[0].ExitCode,
     };
 
@@ -38,11 +39,12 @@ internal sealed class LoadReport
     /// <param name="skipping">True if the import continues after a rejected record.</param>
     public void Explain(TextWriter error, string source, bool skipping)
     {
-        foreach ((string lines, string message) in Runs())
+        // An error such as a missing table stops every batch in flight. Only its first line matters for resuming.
+        foreach ((string lines, string message) in skipping ? Runs() : Runs().DistinctBy(static run => run.Message))
             error.WriteLine($"regatta: {source}, {lines}: {message}");
         if (_failed > _errors.Count)
             error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failed - _errors.Count} more lines"));
-        if (_errors.Count > 0 && !skipping)
+        if (_errors.Count > 0 && !skipping && !_interrupted)
             error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"  every line before {_errors[0].Line} is written; {Advice()}"));
         if (_interrupted)
             error.WriteLine("regatta: interrupted; the file was imported only in part, and it is safe to import it again");

@@ -17,7 +17,7 @@ internal sealed record FullImport(Invocation Run, Stream Input, string Source, C
     /// <exception cref="CommandException">The table is staged, a line is malformed, or the temporary directory is full.</exception>
     public async Task<SortedRecords> ReadAsync(CancellationToken token)
     {
-        if (await Run.IsStagedAsync(Run.Table.Split('@')[0], token))
+        if (Run.Table.Contains('@', StringComparison.Ordinal) || await Run.IsStagedAsync(Run.Table, token))
         {
             throw new CommandException(
                 ExitCode.Failed,

@@ -12,14 +12,18 @@ internal sealed class ImportCommand
     private readonly Positional<string> _file = new(
         "FILE", "JSON lines of the form {\"key\": ..., \"value\": ...}; use key_b64 and value_b64 for base64. - is standard input.");
     private readonly ValueOption<int> _concurrency = new("--concurrency", "N",
-        "Maximum number of concurrent writes, from 1 to 1000. At most 4 MiB are in flight.", defaultValue: 64);
+        "Maximum number of concurrent batches, from 1 to 1000. At most 4 MiB are in flight.", defaultValue: 64);
     private readonly Flag _skip = new("--continue", "Report and skip records that are malformed or rejected. The exit code is then 1.");
     private readonly ValueOption<long> _from = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
     private readonly ValueOption<string> _retryFor = new("--retry-for", "DURATION",
-        "How long to retry a record when the site stops answering, as in an election. The record may then be written twice.", "1m");
+        "How long to retry a record when the site stops answering, as in an election, or limits the write rate. "
+            + "A record without an answer may be written twice.", "1m");
     private readonly Flag _replace = new("--replace",
         "Build a new table from the file, and switch to it in one step at each site. Like a restore, this ends the table's history, "
             + "watches and leases, and discards writes made meanwhile. Asks for confirmation. Needs admin rights, and the leader site.");
+    private readonly Flag _prune = new("--prune",
+        "Make the table equal to the file by writing only the differences. Shows the counts and asks for confirmation. Not atomic. "
+            + "Keeps leased keys, and keys that change meanwhile.");
     private readonly ValueOption<int> _maxDelete = new(FullImport.MaxDeleteOption, "PERCENT",
         "With --prune or --replace: change nothing if more than this share of the keys would be deleted, as with a truncated file.",
         defaultValue: 10);
@@ -36,9 +40,10 @@ internal sealed class ImportCommand
         Mode[] modes =
         [
             new(_replace, ReplaceImport.RunAsync),
+            new(_prune, (import, token) => PruneImport.RunAsync(import, import.Run.Get(_concurrency), RetryFor(import.Run), token)),
         ];
         Command command = new("import",
-            "Write the records of a file from `regatta export`, one write per record. Stops at the first error and prints its line number. "
+            "Write the records of a file from `regatta export` in batches. Stops at the first error and prints its line number. "
                 + "Records with the same key are written in order.")
         {
             _file, _concurrency, _skip, _from, _retryFor,
@@ -81,7 +86,7 @@ internal sealed class ImportCommand
         // The client restarts its session when the table has lost earlier writes. The import cannot succeed after that.
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
         using RegattaClient client = new(run.Connection with { SessionRestarted = _ => ending.Cancel() });
-        PutPipeline pipeline = new(client, run.Table, run.Get(_concurrency)) { RetryFor = RetryFor(run) };
+        PutPipeline pipeline = new(client, run.Table, run.Get(_concurrency)) { RetryFor = RetryFor(run), UsesBatches = true };
         PutPipelineResult result = await ProgressDisplay.RunAsync(
             run.Context,
             input.CanSeek ? input.Length : null,
