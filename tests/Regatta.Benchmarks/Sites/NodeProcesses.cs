@@ -21,7 +21,7 @@ internal abstract class NodeProcesses : IAsyncDisposable
     public string Directory { get; } = System.IO.Directory.CreateTempSubdirectory("regatta-bench-").FullName;
 
     /// <summary>For clients, by node.</summary>
-    public ImmutableArray<IPEndPoint> Endpoints { get; }
+    public ImmutableArray<IPEndPoint> Endpoints { get; protected set; }
 
     public ImmutableArray<int> Pids => [.. _nodes.Select(static node => node.Id)];
 
@@ -48,6 +48,15 @@ internal abstract class NodeProcesses : IAsyncDisposable
     /// <summary>The space that the nodes' files take. A file with several links counts once.</summary>
     public async Task<int> DiskMiBAsync() =>
         int.Parse(await RunAsync("sh", "-c", "du -sm \"$0\" 2>/dev/null | cut -f1", Directory), CultureInfo.InvariantCulture);
+
+    /// <summary>Kills a node, and starts it again with an empty log.</summary>
+    public async Task RestartAsync(int node)
+    {
+        using Process old = _nodes[node];
+        old.Kill();
+        await old.WaitForExitAsync();
+        _nodes[node] = Process.Start(old.StartInfo)!;
+    }
 
     public virtual async ValueTask DisposeAsync()
     {

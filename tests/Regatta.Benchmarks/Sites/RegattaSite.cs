@@ -38,28 +38,21 @@ internal sealed class RegattaSite : Site
     private const string Default = "default";
 
     private readonly SiteShape _shape;
-    private readonly ImmutableArray<IPEndPoint> _replication;
+    private readonly List<IPEndPoint> _peers;
+    private readonly List<IPEndPoint> _replication = [];
 
     /// <summary>The etcd ports, or Go Regatta's ports for gossip.</summary>
-    private readonly ImmutableArray<IPEndPoint> _extra;
+    private readonly List<IPEndPoint> _extra = [];
     private readonly HashSet<string> _tables = [];
 
     public RegattaSite(string program, SiteShape shape) : base(program, shape.Nodes, shape.Tls)
     {
-        (_shape, _replication, _extra) = (shape, FreeEndpoints(shape.Nodes), FreeEndpoints(shape.Nodes));
-        ImmutableArray<IPEndPoint> peers = FreeEndpoints(shape.Nodes);
-        string members = string.Join(',', peers.Select(static (peer, node) => $"{node + 1}={peer}"));
+        (_shape, _peers) = (shape, [.. FreeEndpoints(shape.Nodes)]);
         for (int node = 0; node < shape.Nodes; node++)
-        {
-            Start([
-                shape.Follows is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
-                $"--raft.address={peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{FreeEndpoints(1)[0]}",
-                .. OptionsOf(node), .. Tls?.Options(Node, "--tls.cert", "--tls.key", "--tls.ca") ?? [], .. shape.Options,
-            ], shape.Niceness, shape.Environment);
-        }
+            StartNode(node);
     }
 
-    public IEnumerable<string> DataDirectories => Enumerable.Range(0, _shape.Nodes).Select(node => $"{Directory}/{node}");
+    public IEnumerable<string> DataDirectories => Enumerable.Range(0, _peers.Count).Select(node => $"{Directory}/{node}");
 
     public Uri AddressForSites => new($"{Scheme}://{_replication[0]}");
 
@@ -78,7 +71,7 @@ internal sealed class RegattaSite : Site
         StatusResponse status =
             await UntilAnsweredAsync(Endpoints[0], static channel => new Cluster.ClusterClient(channel).StatusAsync(new()));
         int leader = int.Parse(status.Tables[Default].Leader, CultureInfo.InvariantCulture) - 1;
-        return LoadAt((_shape.HasEtcdPort ? _extra : Endpoints)[leader]) with { IsEtcd = _shape.HasEtcdPort };
+        return LoadAt(_shape.HasEtcdPort ? _extra[leader] : Endpoints[leader]) with { IsEtcd = _shape.HasEtcdPort };
     }
 
     public override async Task<LoadOptions> SpreadAsync(int tables)
@@ -107,11 +100,22 @@ internal sealed class RegattaSite : Site
     }
 
     /// <summary>Completes when all nodes serve what the other site has in its default table now.</summary>
-    public async Task CatchUpAsync(RegattaSite other)
+    public async Task CatchUpAsync(RegattaSite other) => await UntilServedAsync(Default, await other.RevisionAsync());
+
+    /// <summary>The revision of the default table.</summary>
+    public async Task<long> RevisionAsync()
     {
         RangeRequest read = new() { Table = ByteString.CopyFromUtf8(Default), Key = ByteString.CopyFrom(1), Linearizable = true };
-        RangeResponse reply = await other.UntilAnsweredAsync(other.Endpoints[0], channel => new KV.KVClient(channel).RangeAsync(read));
-        await UntilServedAsync(Default, (long)reply.Header.Revision);
+        return (long)(await UntilAnsweredAsync(Endpoints[0], channel => new KV.KVClient(channel).RangeAsync(read))).Header.Revision;
+    }
+
+    /// <summary>Runs <c>regatta node add</c>, and starts that node.</summary>
+    public async Task AddNodeAsync()
+    {
+        _peers.AddRange(FreeEndpoints(1));
+        Endpoints = Endpoints.AddRange(FreeEndpoints(1));
+        await RunAsync(Command($"node add {_peers.Count}={_peers[^1]}"));
+        StartNode(_peers.Count - 1, "--raft.join");
     }
 
     /// <summary>The values that a key of the default table gets from now on.</summary>
@@ -137,6 +141,18 @@ internal sealed class RegattaSite : Site
         };
         foreach (IPEndPoint node in Endpoints)
             await UntilAnsweredAsync(node, channel => new KV.KVClient(channel).RangeAsync(read, deadline: LoadBenchmark.Deadline()));
+    }
+
+    private void StartNode(int node, params string[] options)
+    {
+        _replication.AddRange(FreeEndpoints(1));
+        _extra.AddRange(FreeEndpoints(1));
+        string members = string.Join(',', _peers.Select(static (peer, index) => $"{index + 1}={peer}"));
+        Start([
+            _shape.Follows is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
+            $"--raft.address={_peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{FreeEndpoints(1)[0]}",
+            .. OptionsOf(node), .. Tls?.Options(Node, "--tls.cert", "--tls.key", "--tls.ca") ?? [], .. _shape.Options, .. options,
+        ], _shape.Niceness, _shape.Environment);
     }
 
     private IEnumerable<string> OptionsOf(int node)
