@@ -166,8 +166,7 @@ let private expectSorted maxBytes (pairs: (byte array * byte array) list) =
                 let found = [ for record in sorted.Read() -> hex (record.Key.ToArray()), (hex (record.Value.ToArray()), record.Line) ]
                 Expect.isTrue (found = expected) $"pass {pass} with {maxBytes} bytes, seed {Seed.current}"
 
-            let bytes = expected |> List.sumBy (fun (key, (value, _)) -> int64 (key.Length + value.Length) / 2L)
-            Expect.equal (sorted.Count, sorted.Bytes) (int64 expected.Length, bytes) "the totals"
+            Expect.isGreaterThanOrEqual sorted.MaxCount (int64 expected.Length) "the bound on the keys"
             if not (OperatingSystem.IsWindows()) then Expect.isEmpty (directory.GetFiles()) "files that a kill would leave"
         finally
             directory.Delete true

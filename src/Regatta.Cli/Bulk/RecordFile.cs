@@ -21,9 +21,6 @@ internal sealed class RecordFile(string directory) : IDisposable
 
     public long Count { get; private set; }
 
-    /// <summary>The total size of all keys and values.</summary>
-    public long Bytes { get; private set; }
-
     /// <summary>The memory that one reader can need.</summary>
     public int MaxReaderBytes => _buffer.Length;
 
@@ -36,7 +33,6 @@ internal sealed class RecordFile(string directory) : IDisposable
             _buffer = new byte[record.MaxEncodedBytes];
         record.Write(_buffer, ref _buffered);
         Count++;
-        Bytes += record.Key.Length + record.Value.Length;
     }
 
     /// <summary>Yields all records. Each is valid only until the next one is read.</summary>

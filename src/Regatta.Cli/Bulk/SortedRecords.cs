@@ -16,11 +16,8 @@ internal sealed class SortedRecords : IDisposable
 
     public static int DefaultMaxBytes => (int)Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 6, 4 << 20, 96 << 20);
 
-    /// <summary>The number of distinct keys.</summary>
-    public long Count { get; private set; }
-
-    /// <summary>The total size of the keys and values that <see cref="Read"/> yields.</summary>
-    public long Bytes { get; private set; }
+    /// <summary>An upper bound on the number of keys, for showing progress. A key that is in several runs counts in each.</summary>
+    public long MaxCount => _file.Count;
 
     /// <summary>Reads the input to its end, and sorts it.</summary>
     /// <param name="source">The input's name, for errors.</param>
@@ -37,7 +34,6 @@ internal sealed class SortedRecords : IDisposable
             int maxFanIn = Math.Max(2, maxBytes / records._file.MaxReaderBytes);
             while (records._runs.Count > maxFanIn)
                 records.MergeRuns(directory, maxFanIn, token);
-            records.Measure(token);
             return records;
         }
         catch
@@ -108,22 +104,6 @@ internal sealed class SortedRecords : IDisposable
                 _file.Append(record);
             }
             _runs.Add((start, _file.Length));
-        }
-    }
-
-    private void Measure(CancellationToken token)
-    {
-        if (_runs.Count <= 1)
-        {
-            (Count, Bytes) = (_file.Count, _file.Bytes);
-            return;
-        }
-        // Different runs can have the same key, so only a merge gives the totals.
-        foreach (StoredRecord record in Read())
-        {
-            token.ThrowIfCancellationRequested();
-            Count++;
-            Bytes += record.Key.Length + record.Value.Length;
         }
     }
 

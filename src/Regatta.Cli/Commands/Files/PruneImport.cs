@@ -42,7 +42,7 @@ internal sealed class PruneImport(FullImport import, RegattaClient client, BulkW
         await RetryAsync(() => ReadBarrierAsync(token), token);
         using SortedRecords records = await import.ReadAsync(token);
         using PrunePlan plan = new(records, import.TemporaryDirectory);
-        await ShowAsync("comparing", records.Count, () => plan.Puts.Count + plan.Unchanged, () => CompareAsync(plan, token));
+        await ShowAsync("comparing", records.MaxCount, () => plan.Puts.Count + plan.Unchanged, () => CompareAsync(plan, token));
         if (!await ConfirmAsync(plan, token))
             return;
 

@@ -73,10 +73,17 @@ internal sealed class ReplaceImport(FullImport import, ReplaceResponse target)
             DryRun = isDryRun,
         };
         return ProgressDisplay.RunAsync(
-            _run.Context, records.Count, () => Volatile.Read(ref _sent), Describe,
-            () => _run.Client.Backups.ReplaceAsync(table, records.Read().Select(ToMessage).ToAsyncEnumerable(), token));
+            _run.Context, records.MaxCount, () => Volatile.Read(ref _sent), Describe,
+            () => _run.Client.Backups.ReplaceAsync(table, Messages().ToAsyncEnumerable(), token));
 
-        string Describe() => Volatile.Read(ref _sent) is var sent && (sent < records.Count || isDryRun)
+        IEnumerable<ReplaceRecord> Messages()
+        {
+            foreach (StoredRecord record in records.Read())
+                yield return ToMessage(record);
+            Volatile.Write(ref _sent, records.MaxCount);
+        }
+
+        string Describe() => Volatile.Read(ref _sent) is var sent && (sent < records.MaxCount || isDryRun)
             ? string.Create(CultureInfo.InvariantCulture, $"sending: {sent:N0} records")
             : "installing the table at the leader site";
     }
