@@ -26,6 +26,8 @@ internal sealed unsafe class FamilyIterator : IDisposable
         _database = database;
         _options = rocksdb_readoptions_create();
         if (snapshot != 0) rocksdb_readoptions_set_snapshot(_options, snapshot);
+        // The changelog is read in order and mostly once. Its blocks would only grow the cache of a node that writes.
+        if (family == Family.Changelog) rocksdb_readoptions_set_fill_cache(_options, 0);
         if (bounded)
         {
             _bound = (byte*)NativeMemory.Alloc((nuint)Math.Max(end.Length, 1));
