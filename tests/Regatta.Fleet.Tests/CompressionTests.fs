@@ -39,6 +39,21 @@ let private grown =
         let beginning size = (compress (bytes (hex size))).ToByteArray()[..60_000]
         Expect.isTrue (beginning 140_000 = beginning 200_000) "two frames are equal")
 
+let private sharedReads =
+    onlySimulated "followers share a compressed read of one table, until it is displaced or the node is idle" (fun _ ->
+        task {
+            use reads = new CompressedReads(120_000L, clock ())
+            let read (table: string) size = reads.TryCompress(bytes table, (bytes (hex size)).Span)
+            let isShared first table = obj.ReferenceEquals(first, read table 100_000)
+            let first = read "a" 100_000
+            Expect.equal (isShared first "a", isShared first "b") (true, false) "the same table, and another"
+            read "a" 90_000 |> ignore
+            Expect.isFalse (isShared first "a") "displaced"
+            let second = read "a" 100_000
+            do! Task.Delay(TimeSpan.FromMinutes 1., clock ())
+            Expect.isFalse (isShared second "a") "idle"
+        })
+
 let private hostileFrames =
     testCase "bombs, wrong lengths, huge windows and damage are refused" (fun () ->
         let good = (compress (bytes (hex 100_000))).ToByteArray()
@@ -178,6 +193,7 @@ let tests =
         "compression between sites"
         [ skipped
           grown
+          sharedReads
           hostileFrames
           backlog
           hostileMessage

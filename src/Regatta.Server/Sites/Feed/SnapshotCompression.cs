@@ -6,7 +6,7 @@ namespace Regatta.Server.Sites.Feed;
 /// <summary>
 /// Compresses the replies of <c>Snapshot.Files</c> one by one, so offsets and hashes still refer to the files. Thread-safe.
 /// </summary>
-internal sealed class SnapshotCompression(ServerOptions options) : IDisposable
+internal sealed class SnapshotCompression(ServerOptions options, TimeProvider time) : IDisposable
 {
     // Room for the largest read. Only a manifest can be larger.
     private const int MaxBytes = 2 << 20;
@@ -18,10 +18,11 @@ internal sealed class SnapshotCompression(ServerOptions options) : IDisposable
     // Many followers that fetch at once leave half of the cores to clients.
     private readonly SemaphoreSlim _turns = new(Math.Max(1, Environment.ProcessorCount / 2));
 
-    private long _waitingBytes;
+    private readonly CompressedReads _recent = new(Math.Min(64 << 20, options.HeapBytes / 64), time);
+    private readonly long _maxWaitingBytes = options.HeapBytes / 16;
 
-    /// <summary>Limits the replies that wait for a turn. Further ones are sent as they are.</summary>
-    private long MaxWaitingBytes => options.HeapBytes / 16;
+    // The replies that wait for a turn. Beyond the limit, they are sent as they are.
+    private long _waitingBytes;
 
     /// <exception cref="InvalidDataException">The compressed reply is damaged or too large.</exception>
     public static ReadOnlyMemory<byte> Decode(FilesResponse response) => response.UncompressedBytes == 0
@@ -36,7 +37,7 @@ internal sealed class SnapshotCompression(ServerOptions options) : IDisposable
             return;
         try
         {
-            if (Interlocked.Add(ref _waitingBytes, length) > MaxWaitingBytes)
+            if (Interlocked.Add(ref _waitingBytes, length) > _maxWaitingBytes)
                 return;
             await _turns.WaitAsync(cancellationToken);
         }
@@ -47,7 +48,7 @@ internal sealed class SnapshotCompression(ServerOptions options) : IDisposable
 
         try
         {
-            if (LinkCompression.TryCompress(response.Reply.Span) is not { } frames)
+            if (_recent.TryCompress(request.Table, response.Reply.Span) is not { } frames)
                 return;
             (response.Reply, response.UncompressedBytes) = (frames, (uint)length);
             response.Padding = WireBytes.Bytes(new byte[Math.Max(0, (length / MaxRatio) - frames.Length)]);
@@ -58,5 +59,9 @@ internal sealed class SnapshotCompression(ServerOptions options) : IDisposable
         }
     }
 
-    public void Dispose() => _turns.Dispose();
+    public void Dispose()
+    {
+        _turns.Dispose();
+        _recent.Dispose();
+    }
 }
