@@ -83,7 +83,7 @@ internal sealed class LocalReads(
             using ITableView view = OpenView(table.Group.Reader, query.Revision);
             if (!Freshness.IsWithin(recency, arrived, timestamp, freshness.StalenessSince(timestamp, table)))
                 continue;
-            await SendPagesAsync(call, table, view, query.Range, _pageBytes, send);
+            await SendPagesAsync(call, view, query.Range, _pageBytes, send, page => new(new ReadResult(table.Header(view.Revision), page)));
             return new ReadOrigin(freshness.StalenessSince(timestamp, table));
         }
     }
@@ -102,13 +102,12 @@ internal sealed class LocalReads(
         ReplyHeader header = table.Header(selection.Revision > 0 ? reader.Revision : view.Revision);
         RangeQuery range = new(selection.Keys, selection.CountOnly ? 0 : selection.Limit, selection.KeysOnly, selection.CountOnly);
         long sent = 0;
-        await SendPagesAsync(call, table, view, range, Math.Min(ChunkBytes, _pageBytes), async (read, cancellationToken) =>
+        await SendPagesAsync(call, view, range, Math.Min(ChunkBytes, _pageBytes), send, async page =>
         {
-            RangePage page = read.Page!;
             sent += page.Count;
             bool isPartial = page.More && sent != range.Limit;
-            long count = page.More && !isPartial ? (await scheduler.CountAsync(view, range.Keys, cancellationToken)).Count : sent;
-            await send(new ReadResult(header, page with { Count = count }) { IsPartial = isPartial }, cancellationToken);
+            long count = page.More && !isPartial ? (await scheduler.CountAsync(view, range.Keys, call.Cancellation)).Count : sent;
+            return new ReadResult(header, page with { Count = count }) { IsPartial = isPartial };
         });
     }
 
@@ -243,17 +242,17 @@ internal sealed class LocalReads(
         }
     }
 
+    /// <param name="toResult">Its time does not count as a stall of the client.</param>
     private async Task SendPagesAsync(
-        Call call, ServedTable table, ITableView view, RangeQuery range, int pageBytes, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ITableView view, RangeQuery range, int pageBytes, Func<ReadResult, CancellationToken, Task> send,
+        Func<RangePage, ValueTask<ReadResult>> toResult)
     {
         try
         {
             using TimeLimit stalled = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Ending);
             if (range.CountsAll)
             {
-                RangePage count = await scheduler.CountAsync(view, range.Keys, call.Cancellation);
-                stalled.Restart(options.ApiStallTimeout);
-                await send(new ReadResult(table.Header(view.Revision), count), stalled.Token);
+                await SendAsync(await scheduler.CountAsync(view, range.Keys, call.Cancellation));
                 return;
             }
 
@@ -261,9 +260,14 @@ internal sealed class LocalReads(
             while (!reader.Finished)
             {
                 await scheduler.CollectAsync(reader.Advance, isLarge: false, call.Cancellation);
-                RangePage page = reader.Take();
+                await SendAsync(reader.Take());
+            }
+
+            async Task SendAsync(RangePage page)
+            {
+                ReadResult result = await toResult(page);
                 stalled.Restart(options.ApiStallTimeout);
-                await send(new ReadResult(table.Header(view.Revision), page), stalled.Token);
+                await send(result, stalled.Token);
                 stalled.Restart(Timeout.InfiniteTimeSpan);
             }
         }
