@@ -11,6 +11,7 @@ internal static class LongCall
 {
     // A call without any deadline would get the node's default of a few seconds.
     private static readonly TimeSpan Unlimited = TimeSpan.FromDays(7);
+    private static readonly TimeSpan StepTimeout = TimeSpan.FromMinutes(1);
 
     /// <param name="run">Provides the connection options.</param>
     /// <param name="activity">What the user waits for, such as "hashing table t".</param>
@@ -23,6 +24,11 @@ internal static class LongCall
         return await ProgressDisplay.RunAsync(run.Context, () => activity, () => call(client));
     }
 
-    public static ClientOptions WithoutTimeout(ClientOptions usual) =>
-        usual with { Timeout = Unlimited, ConnectTimeout = usual.Timeout / (usual.Endpoints.Count + 1) };
+    public static ClientOptions WithoutTimeout(ClientOptions usual) => WithTimeout(usual, Unlimited);
+
+    /// <summary>Options for work that has thousands of pages or parts, so that one slow step does not end it.</summary>
+    public static ClientOptions ForSteps(Invocation run) => run.HasTimeout ? run.Connection : WithTimeout(run.Connection, StepTimeout);
+
+    private static ClientOptions WithTimeout(ClientOptions usual, TimeSpan timeout) =>
+        usual with { Timeout = timeout, ConnectTimeout = usual.Timeout / (usual.Endpoints.Count + 1) };
 }

@@ -80,7 +80,7 @@ internal sealed class DiffCommand
         IAsyncEnumerable<KeyValue> files = source.OrderBy(static file => file.Key, Change.KeyOrder)
             .Select(file => new KeyValue { Key = folder.FullKey(file.Key), Value = file.Value }).ToAsyncEnumerable();
         SkippedKeys skipped = new(folder, ignores) { Source = run.Get(_prune) ? null : (path, source.ContainsKey) };
-        await using FolderReader stored = new(run.Connection, folder, token);
+        await using FolderReader stored = new(LongCall.ForSteps(run), folder, token);
         await stored.OpenAsync(read);
         await printer.PrintAsync(
             FolderComparison.MergeAsync(folder, stored.ReadAsync().Where(skipped.Admit), files, token), () => stored.Count, token);
@@ -92,7 +92,7 @@ internal sealed class DiffCommand
     private async Task<string> CompareStatesAsync(
         Invocation run, KeyFolder folder, RangeRequest read, DiffPrinter printer, CancellationToken token)
     {
-        ClientOptions connection = run.Connection with { Session = run.Connection.Session ?? Session.Begin() };
+        ClientOptions connection = LongCall.ForSteps(run) with { Session = run.Connection.Session ?? Session.Begin() };
         // Read the --to-endpoints site in a separate session. In a shared session, it would wait to catch up with the first site instead of
         // returning its current data.
         ClientOptions other = run.Get(_toEndpoints) is { } endpoints ? OtherConnection(run, endpoints) : connection;
@@ -132,7 +132,8 @@ internal sealed class DiffCommand
     {
         try
         {
-            ClientOptions other = run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = Session.Begin() };
+            ClientOptions other =
+                LongCall.ForSteps(run) with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = Session.Begin() };
             return run.TokenSource is null
                 || new SignInFile(run.Context).Read().Exists(saved => saved.Covers(run.Connection) && saved.Covers(other))
                 ? other

@@ -15,7 +15,8 @@ internal static class RecordExport
     /// <param name="path">The file to write, or <c>-</c> for standard output.</param>
     public static async Task RunAsync(Invocation run, RangeRequest request, string path, CancellationToken token)
     {
-        Dump dump = new(run.Client, request);
+        using RegattaClient client = new(LongCall.ForSteps(run));
+        Dump dump = new(client, request);
         if (path != "-")
             await ToFileAsync(dump, path, run.Context, token);
         else if (run.Context.OutputIsTerminal)

@@ -52,9 +52,12 @@ internal static class KvDelCommand
     private static async Task<DeleteRangeResponse> DeleteAsync(
         Invocation run, DeleteRangeRequest request, Confirmation confirmation, CancellationToken token)
     {
+        if (request.RangeEnd.IsEmpty)
+            return await run.Client.Kv.DeleteRangeAsync(request, token);
+        using RegattaClient client = new(LongCall.ForSteps(run));
         try
         {
-            return await run.Client.Kv.DeleteRangeAsync(request, token);
+            return await client.Kv.DeleteRangeAsync(request, token);
         }
         // Finding the parts needs the right to read, as counting does.
         catch (RegattaException e) when (RangeDeletion.IsTooLarge(e) && request is { Count: true, PrevKv: false })
@@ -65,7 +68,7 @@ internal static class KvDelCommand
                 "this is not atomic: readers see a partly deleted range, and only a backup brings the keys back",
             ];
             await confirmation.ConfirmAsync(run, plan, run.Table, token);
-            return await new RangeDeletion(run, request).RunAsync(token);
+            return await new RangeDeletion(run, client, request).RunAsync(token);
         }
     }
 }

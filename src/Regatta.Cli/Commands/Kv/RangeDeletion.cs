@@ -7,7 +7,7 @@ using Regatta.Protocol.V1;
 namespace Regatta.Cli.Commands.Kv;
 
 /// <summary>Deletes a range that is too large for one revision, in parts and in key order.</summary>
-internal sealed class RangeDeletion(Invocation run, DeleteRangeRequest whole)
+internal sealed class RangeDeletion(Invocation run, RegattaClient client, DeleteRangeRequest whole)
 {
     // Each part delays the table's other writes, so it is far below the nodes' limit.
     private long _partKeys = 50_000;
@@ -39,7 +39,7 @@ internal sealed class RangeDeletion(Invocation run, DeleteRangeRequest whole)
             ByteString? end = await FindEndAsync(start, token);
             try
             {
-                DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(
+                DeleteRangeResponse reply = await client.Kv.DeleteRangeAsync(
                     new DeleteRangeRequest(whole) { Key = start, RangeEnd = end ?? whole.RangeEnd, Count = true }, token);
                 reply.Deleted = Interlocked.Add(ref _deleted, reply.Deleted);
                 if (end is null)
@@ -56,7 +56,7 @@ internal sealed class RangeDeletion(Invocation run, DeleteRangeRequest whole)
     /// <returns>The first key after the part, or null if the part reaches the end of the range.</returns>
     private async Task<ByteString?> FindEndAsync(ByteString start, CancellationToken token)
     {
-        RangeResponse page = await run.Client.Kv.RangeAsync(
+        RangeResponse page = await client.Kv.RangeAsync(
             new RangeRequest { Table = whole.Table, Key = start, RangeEnd = whole.RangeEnd, KeysOnly = true, Limit = _partKeys + 1 },
             token);
         return page.Kvs.Count > _partKeys || page is { More: true, Kvs.Count: > 1 } ? page.Kvs[^1].Key : null;
