@@ -47,7 +47,7 @@ internal sealed partial class TableGroup
                 return false;
             _disposed = true;
             _batcher.Close(GroupFailure.Stopped, "The table's group is stopping; nothing was written.");
-            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended)
+            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !AwaitsSnapshot)
                 await DrainAsync().ConfigureAwait(false);
             await _stopping.CancelAsync().ConfigureAwait(false);
             await _consensus.DisposeAsync().ConfigureAwait(false);
