@@ -60,6 +60,8 @@ internal static class Failure
     private static string RefusedHint(RpcException e) => e.StatusCode switch
     {
         _ when ErrorDetails.Of(e).Reason == ErrorReasons.RequestTooLarge => "send less in one request",
+        // Waiting does not help, and the message says what does.
+        _ when ErrorDetails.Of(e).Reason == "TABLE_FULL" => "",
         StatusCode.ResourceExhausted => "nothing was changed; try again later",
         StatusCode.Unauthenticated => "send a client certificate or a token",
         _ => "",

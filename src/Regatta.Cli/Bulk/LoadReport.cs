@@ -54,7 +54,7 @@ internal sealed class LoadReport
     {
         string goOn = string.Create(
             CultureInfo.InvariantCulture, $"continue with --from-line {_errors[0].Line} (writing a record twice is harmless)");
-        return _errors[0].ExitCode == ExitCode.Failed ? $"fix the line and {goOn}, or skip bad records with --continue" : goOn;
+        return _errors[0].ExitCode == ExitCode.Failed ? $"fix the cause and {goOn}, or skip bad records with --continue" : goOn;
     }
 
     // Groups consecutive lines with the same error. When a connection breaks, all lines in flight fail for the same reason.

@@ -53,7 +53,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
             return null;
         if (sizes.Of(table).TryReserve(growth, maxBytes) is { } room)
             return room;
-        throw Full("the write", table.Name, maxBytes);
+        throw Full("the write", "delete keys", table.Name, maxBytes);
     }
 
     /// <summary>Checks the size of a table's whole new content, as <see cref="SizeCounter"/> counts it.</summary>
@@ -61,7 +61,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
     public void ThrowIfTooLarge(string table, long bytes)
     {
         if (quotas.Current.MaxBytesOf(table) is { } maxBytes && bytes > maxBytes)
-            throw Full("the new content", table, maxBytes);
+            throw Full("the new content", "import less", table, maxBytes);
     }
 
     /// <summary>Charges one write to the caller's write rate.</summary>
@@ -73,12 +73,12 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
             ? rates.Take(who, rate, bytes)
             : TimeSpan.Zero;
 
-    private ServerException Full(string subject, string table, long maxBytes)
+    private ServerException Full(string subject, string remedy, string table, long maxBytes)
     {
         Interlocked.Increment(ref _sizeRefusals);
         return new ServerException(
             ErrorKind.TableFull,
-            $"{subject} does not fit into the quota of table '{table}' ({maxBytes} bytes); delete keys, or ask an administrator to "
+            $"{subject} does not fit into the quota of table '{table}' ({maxBytes} bytes); {remedy}, or ask an administrator to "
             + $"raise the quota with `regatta limit set table-size {StagedName.TableOf(table)} SIZE`",
             WriteOutcome.NotApplied);
     }
