@@ -8,6 +8,7 @@ namespace Regatta.Benchmarks.Large;
 /// <summary>Runs each long command once with its defaults, checks its result, and prints its time and the nodes' memory and disk.</summary>
 internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int keys, string work)
 {
+    private const int MaxStagedKeys = 2_000_000;
     private const string Count = "kv get --all --count-only -o simple --consistency site";
 
     private readonly Dataset _dataset = new(keys, IsShuffled: true);
@@ -61,9 +62,13 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
 
     private async Task ReadAllAsync()
     {
-        await File.WriteAllTextAsync($"{work}/plan.yaml", "rings: [{ name: all }]");
-        await StepAsync("`release init` is refused", () => ShellAsync(
-            leader, $"release init default --plan {work}/plan.yaml", $"2>{work}/refusal; grep 'too large' {work}/refusal"));
+        if (keys > MaxStagedKeys)
+        {
+            await File.WriteAllTextAsync($"{work}/plan.yaml", "rings: [{ name: canary, sites: [us] }, { name: world }]");
+            await StepAsync("`release init` is refused", () => ShellAsync(
+                leader, $"release init default --plan {work}/plan.yaml", $"2>{work}/refusal; grep 'too large' {work}/refusal"));
+        }
+
         await StepAsync("`table hash`", () => ShellAsync(leader, "table hash default"));
         await StepAsync("a count", () => ShellAsync(leader, Count, $"| grep -x {keys}"));
         await StepAsync("a second count", () => ShellAsync(leader, Count, $"| grep -x {keys}"));
