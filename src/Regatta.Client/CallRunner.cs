@@ -234,8 +234,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 
     private void NoteFailure(in Attempt attempt, RpcException e)
     {
-        if (attempt.Session is { CanRestart: false } session && RefusesSession(attempt, e))
-            session.IsRefused = true;
+        if (attempt.Session is { Refused: { } refused } && RefusesSession(attempt, e))
+            refused();
         else
             Note(attempt, e.Trailers);
     }

@@ -37,6 +37,9 @@ internal static class Failure
             StatusCode.DeadlineExceeded =>
                 new(FailureKind.TimedOut, e.StatusCode, IsSilent(e) ? $"{endpoint} did not answer in time" : Detail(e),
                     "allow more time or try again", e),
+            StatusCode.Cancelled when !isFromNode => new(
+                FailureKind.Refused, e.StatusCode, Detail(e),
+                "a node cancels a read if its table is replaced or deleted, or if the reader pauses for too long; try again", e),
             _ when IsUnavailable(e) => new(FailureKind.Unreachable, e.StatusCode, Detail(e), "try again", e),
             _ => new(FailureKind.Refused, e.StatusCode, Detail(e), "", e),
         };

@@ -39,11 +39,8 @@ public sealed class Session
         }
     }
 
-    /// <summary>Whether the session continues with the token that a node offers after a table has lost its revisions.</summary>
-    internal bool CanRestart { get; private init; } = true;
-
-    /// <summary>Whether a node has refused this session, which cannot restart.</summary>
-    internal bool IsRefused { get; set; }
+    /// <summary>If set, it is called when a node refuses the session, which then ignores the token that the node offers.</summary>
+    internal Action? Refused { get; private init; }
 
     /// <summary>Starts a new, empty session.</summary>
     public static Session Begin() => new(SessionToken.Empty, changed: null);
@@ -60,7 +57,7 @@ public sealed class Session
             : throw new FormatException($"the session token is not valid: {problem}");
 
     /// <summary>Starts a session in which every call fails, not just the first, once its table is replaced or loses revisions.</summary>
-    internal static Session BeginWithoutRestart() => new(SessionToken.Empty, changed: null) { CanRestart = false };
+    internal static Session BeginWithoutRestart(Action refused) => new(SessionToken.Empty, changed: null) { Refused = refused };
 
     /// <summary>
     /// Updates the session with the token from a response. The new token normally replaces the current one, because merging would bring

@@ -171,6 +171,7 @@ let private recreated =
         send "c"
         pipe.Writer.Complete()
         Expect.equal (wait import) ExitCode.Failed "the exit code"
-        Expect.stringContains (string errors) "already imported may be lost" "the error")
+        Expect.stringContains (string errors) "already imported may be lost" "the error"
+        Expect.equal (shell.Output(ExitCode.Ok, "export -t t")) "" "the new table")
 
 let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; leased; recreated; text; revisions ]

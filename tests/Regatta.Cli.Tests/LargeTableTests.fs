@@ -35,7 +35,9 @@ let private smallNode name (body: Shell -> RegattaClient -> unit) =
 
         let options = OptionCatalog.Apply(NodeOptions(HeapBytes = (4L <<< 20), MaxStagedKeys = 5001L), dict settings).Options
         let reloadable = Startup.ReloadableSettings LogLevel.None
-        let node = wait (RegattaNode.StartAsync(nonNull options, reloadable, NullLoggerFactory.Instance, TimeProvider.System, never))
+
+        let node =
+            wait (RegattaNode.StartAsync(nonNull options, reloadable, NullLoggerFactory.Instance, TimeProvider.System, never))
 
         try
             let shell = Shell(fleet.Path "home", $"127.0.0.1:{node.ApiAddress.Port}")
@@ -71,6 +73,14 @@ let private deleteInParts =
         Expect.equal code ExitCode.Failed "the exit code without a second answer"
         Expect.stringContains (shell.Output(0, "kv del --prefix k/ --yes")) "deleted 5000" "the reply"
         Expect.equal shell.Keys "a=1 z=1" "the keys around the range")
+
+let private deleteAfterReplace =
+    smallNode "kv del deletes nothing from a table that was replaced after its plan" (fun shell _ ->
+        shell.Write [ "feed", """{"key":"k/1","value":"new"}""" ]
+        let replace () = shell.Do "import ~/feed --replace --yes --max-delete-percent 100"
+        let code, errors = shell.Confirm("kv del --prefix k/", replace, "default")
+        Expect.stringContains errors "was recreated, restored or recovered" "the error"
+        Expect.equal (code, shell.Keys) (ExitCode.Failed, "k/1=new") "the exit code and the table")
 
 let private staging =
     smallNode "release init refuses a table with too many keys" (fun shell _ ->
@@ -114,7 +124,11 @@ let private timeouts =
         let clock = FakeTimeProvider(DateTimeOffset.UtcNow.AddDays -1.0)
 
         for variable, option, code in [ "", [], 0; "", [ "--timeout"; "5s" ], ExitCode.Unreachable; "1h", [], ExitCode.Unreachable ] do
-            let setup = { Run.plain with Clock = clock; Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TIMEOUT", variable ] }
+            let setup =
+                { Run.plain with
+                    Clock = clock
+                    Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TIMEOUT", variable ] }
+
             let! (result: Run.Result) = Run.withSetup setup ([ "table"; "hash"; "default" ] @ option)
             Expect.equal result.Code code $"{variable} {option}: {result.Errors}"
 
@@ -149,4 +163,5 @@ let private purge =
         do! site.Stop()
     }
 
-let tests = testList "large tables" [ deleteLimit; deleteInParts; staging; batches; Tier.medium tooManyFiles; timeouts; purge ]
+let tests =
+    testList "large tables" [ deleteLimit; deleteInParts; deleteAfterReplace; staging; batches; Tier.medium tooManyFiles; timeouts; purge ]

@@ -146,4 +146,5 @@ let private longCount =
             Expect.notEqual status.StatusCode StatusCode.OK "the count has waited for a minute"
         })
 
-let tests = testList "large ranges" [ longCount; testList "RangeStream" [ merged; refusals; atFollower; Tier.medium slowReaders ] ]
+let tests =
+    testList "large ranges" [ longCount; testList "RangeStream" [ merged; refusals; atFollower; Tier.medium slowReaders ] ]

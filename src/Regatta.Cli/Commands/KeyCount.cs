@@ -12,16 +12,22 @@ namespace Regatta.Cli.Commands;
 /// <param name="IsDenied">True if the caller has no permission to read the keys.</param>
 internal sealed record KeyCount(string Text, bool IsDenied)
 {
-    /// <summary>Whether the keys could be counted.</summary>
-    public bool IsKnown { get; private init; }
+    /// <summary>Null if the keys could not be counted.</summary>
+    public long? Count { get; private init; }
+
+    public bool IsKnown => Count is not null;
 
     /// <summary>
     /// Counts the keys. A failed read yields "unknown" instead of an error, so that a damaged table can still be replaced and a write-only
     /// client can still delete.
     /// </summary>
     /// <exception cref="RegattaException">The table does not exist.</exception>
+    public static Task<KeyCount> ReadAsync(
+        Invocation run, string table, KeySelection keys, Consistency consistency, CancellationToken token) =>
+        ReadAsync(run, run.Connection, table, keys, consistency, token);
+
     public static async Task<KeyCount> ReadAsync(
-        Invocation run, string table, KeySelection keys, Consistency consistency, CancellationToken token)
+        Invocation run, ClientOptions options, string table, KeySelection keys, Consistency consistency, CancellationToken token)
     {
         RangeRequest request = new()
         {
@@ -34,8 +40,8 @@ internal sealed record KeyCount(string Text, bool IsDenied)
         };
         try
         {
-            RangeResponse reply = await CountAsync(run, run.Client, run.Connection, request, token);
-            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false) { IsKnown = true };
+            RangeResponse reply = await CountAsync(run, options, request, token);
+            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false) { Count = reply.Count };
         }
         catch (RegattaException e) when (e.Status != StatusCode.NotFound)
         {
@@ -47,10 +53,10 @@ internal sealed record KeyCount(string Text, bool IsDenied)
     /// Sends a count. If it outlasts the default timeout although a single key can be read in time, sends it again without a timeout. The
     /// node then continues where it stopped.
     /// </summary>
-    public static Task<RangeResponse> CountAsync(
-        Invocation run, RegattaClient client, ClientOptions options, RangeRequest request, CancellationToken token) =>
+    public static Task<RangeResponse> CountAsync(Invocation run, ClientOptions options, RangeRequest request, CancellationToken token) =>
         ProgressDisplay.RunAsync(run.Context, static () => "counting keys", async () =>
         {
+            using RegattaClient client = new(options);
             try
             {
                 return await client.Kv.RangeAsync(request, token);

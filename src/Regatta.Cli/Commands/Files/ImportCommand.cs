@@ -30,11 +30,6 @@ internal sealed class ImportCommand
 
     public static Command Create(CommonOptions common) => new ImportCommand().Build(common);
 
-    private static CommandException RecordsLost(string table) => new(
-        ExitCode.Failed,
-        $"records that were already imported may be lost, because table {table} was recreated, restored or recovered during the import",
-        "the table may now have only some of the records; import the file again from its first line");
-
     private Command Build(CommonOptions common)
     {
         Mode[] modes =
@@ -83,30 +78,34 @@ internal sealed class ImportCommand
     private async Task<int> PutAsync(Invocation run, Stream input, string source, CancellationToken token)
     {
         RecordReader reader = new(input, run.Get(_from), run.Get(_skip));
-        // The client restarts its session when the table has lost earlier writes. The import cannot succeed after that.
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
-        using RegattaClient client = new(run.Connection with { SessionRestarted = _ => ending.Cancel() });
-        PutPipeline pipeline = new(client, run.Table, run.Get(_concurrency)) { RetryFor = RetryFor(run), UsesBatches = true };
-        PutPipelineResult result = await ProgressDisplay.RunAsync(
-            run.Context,
-            input.CanSeek ? input.Length : null,
-            () => (reader.BytesRead, pipeline.Written),
-            () => pipeline.RunAsync(reader.ReadAsync(ending.Token), run.Get(_skip), ending.Token));
-        if (ending.IsCancellationRequested && !token.IsCancellationRequested)
-            throw RecordsLost(run.Table);
+        (PutPipelineResult result, int unsettled) = await WriteAsync(run, reader, input.CanSeek ? input.Length : null, token);
         if (!result.Cancelled && run.Get(_from) > Math.Max(reader.Lines, 1))
             throw CommandException.Usage($"--from-line is too high: the input ends at line {reader.Lines}; nothing was written");
         LoadReport report = new(result, reader);
         report.Explain(run.Context.Error, source, run.Get(_skip));
-        if (result.Failed == 0 && pipeline.Unsettled.Count > 0)
+        if (result.Failed == 0 && unsettled > 0)
         {
-            run.Warn($"{KeyCount.Of(pipeline.Unsettled.Count)} had to be sent again, and the first attempt may still arrive",
+            run.Warn($"{KeyCount.Of(unsettled)} had to be sent again, and the first attempt may still arrive",
                 "wait until `regatta status` is healthy before you change the imported keys");
         }
 
         await run.Context.PrintAsync(output => report.Write(output, run.Format()));
         return report.Code;
     }
+
+    private Task<(PutPipelineResult Result, int Unsettled)> WriteAsync(
+        Invocation run, RecordReader reader, long? bytes, CancellationToken token) => TableSession.RunAsync(
+        run, "the import", "records that were already imported may be lost; import the file again from its first line",
+        async (session, ending) =>
+        {
+            using RegattaClient client = new(run.Connection with { Session = session });
+            PutPipeline pipeline = new(client, run.Table, run.Get(_concurrency)) { RetryFor = RetryFor(run), UsesBatches = true };
+            PutPipelineResult result = await ProgressDisplay.RunAsync(
+                run.Context, bytes, () => (reader.BytesRead, pipeline.Written),
+                () => pipeline.RunAsync(reader.ReadAsync(ending), run.Get(_skip), ending));
+            return (result, pipeline.Unsettled.Count);
+        },
+        token);
 
     /// <summary>A way to make the table equal to the input, and the option that selects it.</summary>
     private sealed record Mode(Flag Flag, Func<FullImport, CancellationToken, Task> RunAsync);

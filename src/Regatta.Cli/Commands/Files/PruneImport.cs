@@ -18,23 +18,16 @@ internal sealed class PruneImport(FullImport import, RegattaClient client, BulkW
 {
     private readonly Invocation _run = import.Run;
 
-    public static async Task RunAsync(FullImport import, int concurrency, TimeSpan retryFor, CancellationToken token)
-    {
-        // A restored or recreated table can have the same mod revisions, so compares alone would not protect it.
-        Session session = Session.BeginWithoutRestart();
-        using RegattaClient client = new(import.Run.Connection with { Session = session });
-        try
+    // A restored or recreated table can have the same mod revisions, so compares alone would not protect it.
+    public static Task RunAsync(FullImport import, int concurrency, TimeSpan retryFor, CancellationToken token) => TableSession.RunAsync(
+        import.Run, "the import", "run the command again to compare the input with the new content",
+        async (session, ending) =>
         {
-            await new PruneImport(import, client, new BulkWrites(import.Run.Context.Clock, retryFor)).PruneAsync(concurrency, token);
-        }
-        catch (Exception e) when (session.IsRefused && e is RegattaException or CommandException)
-        {
-            throw new CommandException(
-                ExitCode.Failed,
-                $"table {import.Run.Table} was recreated, restored or recovered during the import, which has stopped",
-                "run the command again to compare the input with the new content");
-        }
-    }
+            using RegattaClient client = new(import.Run.Connection with { Session = session });
+            await new PruneImport(import, client, new BulkWrites(import.Run.Context.Clock, retryFor)).PruneAsync(concurrency, ending);
+            return true;
+        },
+        token);
 
     private async Task PruneAsync(int concurrency, CancellationToken token)
     {
@@ -156,10 +149,13 @@ internal sealed class PruneImport(FullImport import, RegattaClient client, BulkW
             { Key: { } key } => $"cannot delete key {EscapedText.Shortened(key.Span, 80)}: ",
             _ => "",
         };
+        string next = failure.Error is RegattaException { Reason: ErrorReasons.RequestTooLarge }
+            ? "a guarded write repeats its key, so raise limits.max-request-bytes, or change this key with `regatta kv`"
+            : "it is safe to run the command again";
         // ExitCode.Applied would tell a script that the whole import took effect.
         return new CommandException(
             code == ExitCode.Applied ? ExitCode.OutcomeUnknown : code,
             subject + message,
-            "the table may have only some of the changes; it is safe to run the command again");
+            $"the table may have only some of the changes; {next}");
     }
 }

@@ -26,35 +26,48 @@ internal static class KvDelCommand
         {
             KeySelection keys = selection.Select(run);
             await sites.CheckAsync(run, token);
-            KeyCount? planned = !keys.RangeEnd.IsEmpty || confirmation.IsDryRun(run)
-                ? await KeyCount.ReadAsync(run, run.Table, keys, Consistency.Global, token)
-                : null;
-            if (planned is not null
-                && !await confirmation.ConfirmAsync(run, [$"delete from table {run.Table}: {planned}"], run.Table, token))
-                return;
             DeleteRangeRequest request = new()
             {
                 Table = run.TableBytes,
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
                 PrevKv = run.Get(previous),
-                // Counting the deleted keys requires read permission, which the user may lack. Request the count only if the user asked for
-                // it, or if we were allowed to count the keys for the confirmation prompt.
-                Count = run.Get(count) || planned is { IsDenied: false },
+                Count = run.Get(count),
             };
-            DeleteRangeResponse reply = await DeleteAsync(run, request, confirmation, token);
+            DeleteRangeResponse? reply = keys.RangeEnd.IsEmpty && !confirmation.IsDryRun(run)
+                ? await run.Client.Kv.DeleteRangeAsync(request, token)
+                : await TableSession.RunAsync(
+                    run, "the delete", "check the table's new content before you run the command again", PlanAndDeleteAsync, token);
+            if (reply is null)
+                return;
             WriteReply reported = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);
             await run.Context.PrintAsync(output => reported.Write(output, run.Format()));
             await sites.WaitAsync(run, reply.Header, token);
+
+            async Task<DeleteRangeResponse?> PlanAndDeleteAsync(Session session, CancellationToken ending)
+            {
+                KeyCount planned =
+                    await KeyCount.ReadAsync(run, run.Connection with { Session = session }, run.Table, keys, Consistency.Global, ending);
+                if (!await confirmation.ConfirmAsync(run, [.. Plan(run.Table, planned)], run.Table, ending))
+                    return null;
+                // Counting the deleted keys requires read permission, which the user may lack.
+                request.Count |= !planned.IsDenied;
+                using RegattaClient client = new(LongCall.ForSteps(run) with { Session = session });
+                return await DeleteAsync(run, client, request, confirmation, ending);
+            }
         });
     }
 
-    private static async Task<DeleteRangeResponse> DeleteAsync(
-        Invocation run, DeleteRangeRequest request, Confirmation confirmation, CancellationToken token)
+    private static IEnumerable<string> Plan(string table, KeyCount keys)
     {
-        if (request.RangeEnd.IsEmpty)
-            return await run.Client.Kv.DeleteRangeAsync(request, token);
-        using RegattaClient client = new(LongCall.ForSteps(run));
+        yield return $"delete from table {table}: {keys}";
+        if (keys.Count > RangeDeletion.MaxPartKeys)
+            yield return "if the node refuses so many keys in one revision, they are deleted in parts, which is not atomic";
+    }
+
+    private static async Task<DeleteRangeResponse> DeleteAsync(
+        Invocation run, RegattaClient client, DeleteRangeRequest request, Confirmation confirmation, CancellationToken token)
+    {
         try
         {
             return await client.Kv.DeleteRangeAsync(request, token);

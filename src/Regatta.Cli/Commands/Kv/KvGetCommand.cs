@@ -22,13 +22,13 @@ internal static class KvGetCommand
             KeyValueParts view = range.View(run);
             KeyValuePrinter printer = new(new OutputSink(run.Context.Output), run.Format(), view);
             ClientOptions options = run.Connection with { Answered = printer.SetProvenance };
-            using RegattaClient client = new(options);
             if (view.CountOnly)
             {
-                await printer.PageAsync(await KeyCount.CountAsync(run, client, options, request, token), token);
+                await printer.PageAsync(await KeyCount.CountAsync(run, options, request, token), token);
                 await printer.EndAsync(token);
                 return ExitCode.Ok;
             }
+            using RegattaClient client = new(options);
             if (run.Format() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly)
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);

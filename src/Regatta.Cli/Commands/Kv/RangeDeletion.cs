@@ -10,7 +10,9 @@ namespace Regatta.Cli.Commands.Kv;
 internal sealed class RangeDeletion(Invocation run, RegattaClient client, DeleteRangeRequest whole)
 {
     // Each part delays the table's other writes, so it is far below the nodes' limit.
-    private long _partKeys = 50_000;
+    public const int MaxPartKeys = 50_000;
+
+    private long _partKeys = MaxPartKeys;
     private long _deleted;
 
     /// <summary>Whether a node has refused a delete because of its size. Nothing was deleted then.</summary>
