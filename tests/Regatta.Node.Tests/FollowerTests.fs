@@ -270,8 +270,8 @@ let private writing =
                   use! between = GoLeader.Start()
                   between.State.Add "t" |> ignore
                   between.State.WriteStatus <- Some(Grpc.Core.Status(StatusCode.Unavailable, "upstream connect error"))
-                  relay.Break()
                   relay.LeadTo(Some between.Port)
+                  relay.Break()
                   let! _ = untilState follower LeaderSiteTables.Catalogue State.Fenced
                   let! status = Status.ofCall (put follower "k" "w")
                   Expect.equal status.StatusCode StatusCode.Unknown "libraries would repeat the write otherwise"
