@@ -174,7 +174,9 @@ let private replaced =
             let! next = fleet.Follower leader
             thin leader
             do! leader.Run $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
-            do! says next "kv get key --consistency site" "has not been replicated"
+            let read = $"""kv get large --keys-only --session {fleet.Path "session"}"""
+            do! leader.Run read |> succeeds
+            do! says next read "has not been replicated"
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
             do! says next "site surplus --table default" "the-last-copy"
