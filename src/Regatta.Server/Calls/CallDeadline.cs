@@ -88,7 +88,7 @@ internal sealed class CallDeadline : IDisposable
         CancellationToken caller = call.IsCleaningUp ? default : call.Cancellation;
         if (caller.CanBeCanceled)
             _caller = caller.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerGone(), this);
-        TimeSpan allowed = call.IsCleaningUp || until == DateTime.MaxValue ? defaultDeadline : LessMargin(until - now);
+        TimeSpan allowed = until == DateTime.MaxValue ? defaultDeadline : LessMargin(until - now);
         (Until, _started) = (now + allowed, (_pool.Time.GetTimestamp(), allowed));
         if (allowed <= TimeSpan.Zero)
             _source.Cancel();

@@ -27,11 +27,11 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
     public bool IsLong(Call call) => call.Deadline != DateTime.MaxValue && call.Deadline - time.GetUtcNow().UtcDateTime > MinLongCall;
 
     /// <summary>Starts the deadline for waiting, as for a leader or a revision. A long call waits only for the node's default.</summary>
-    public CallDeadline StartWait(Call call) => Start(call, IsLong(call) ? DateTime.MaxValue : call.Deadline, defaultDeadline);
+    public CallDeadline StartWait(Call call) => IsLong(call) ? Start(call, DateTime.MaxValue, defaultDeadline) : Start(call);
 
     /// <summary>Takes a deadline from the pool and starts it for the call.</summary>
     /// <param name="byDefault">The timeout to use if the client set no deadline.</param>
-    public CallDeadline Start(Call call, TimeSpan byDefault) => Start(call, call.Deadline, byDefault);
+    public CallDeadline Start(Call call, TimeSpan byDefault) => Start(call, call.IsCleaningUp ? DateTime.MaxValue : call.Deadline, byDefault);
 
     /// <summary>
     /// Creates a deadline for the node's own background work. It has no time limit, and is cancelled when the node stops.
