@@ -1,3 +1,4 @@
+using Grpc.Core;
 using Regatta.Protocol.Channels;
 
 namespace Regatta.Client;
@@ -25,9 +26,11 @@ internal sealed class BulkWrites(TimeProvider clock, TimeSpan retryFor)
 
     public static int SizeOf(int keyBytes, int valueBytes) => RecordOverheadBytes + keyBytes + valueBytes;
 
-    /// <summary>Whether the node refused a call for a reason that waiting does not help with. One record can be the cause.</summary>
+    /// <summary>Whether the node refused a call for a reason that waiting does not help with, and that one record can cause.</summary>
     public bool IsRejection(Exception error) =>
-        error is RegattaException { Kind: FailureKind.Refused } refusal && (!IsThrottled(refusal) || retryFor == TimeSpan.Zero);
+        error is RegattaException { Kind: FailureKind.Refused, Status: not StatusCode.Unauthenticated } refusal
+        && refusal.Reason is not (ErrorReasons.TableNotFound or ErrorReasons.TableStaged)
+        && (!IsThrottled(refusal) || retryFor == TimeSpan.Zero);
 
     /// <summary>Sends a batch once, and adapts <see cref="BatchBytes"/> to the outcome.</summary>
     public async Task MeasureAsync(int records, int bytes, Func<Task> send)

@@ -56,6 +56,12 @@ let private batches =
           feed shell (numbered 11 210 "w")
           expectCounts shell " --yes" "created 10, updated 190, deleted 10, unchanged 0, skipped 0")
 
+      oneSite "stops at a missing table, even with --continue" (fun shell ->
+          feed shell (numbered 1 2000 "v")
+          let result = shell.Run "import ~/feed -t typo --continue --concurrency 1"
+          Expect.stringContains result.Errors "table not found" "the error"
+          Expect.notEqual result.Output "written 0\nfailed 2000\n" "it has tried every record")
+
       oneSite "waits for a write rate limit, but no longer than --retry-for" (fun shell ->
           shell.Do "limit set write-rate * 20/s"
           load shell (numbered 1 800 "v")

@@ -152,7 +152,7 @@ module ReferenceDocs =
         add ""
         add "| Metadata | Meaning |"
         add "|---|---|"
-        add "| `part` | What is TOO_LARGE: `key`, `range_end`, `value`, or the `reads` of a transaction. |"
+        add "| `part` | What is TOO_LARGE: `key`, `range_end`, `value`, or the `reads` of a transaction. Or too many `deletes`. |"
         add "| `bytes`, `limit` | The length of that key, range end or value, and its limit. |"
         add "| `list`, `index` | The invalid part of a transaction: `compare`, `success` or `failure`, and its position from 0. |"
         add "| `line`, `problem` | The line of a release plan that is refused, and the message without the line. |"

@@ -63,7 +63,7 @@ internal sealed class ReplaceImport(FullImport import, ReplaceResponse target)
             "to be able to undo this, run `regatta backup create` first",
         ];
 
-    private Task<ReplaceResponse> SendAsync(SortedRecords records, bool isDryRun, CancellationToken token)
+    private async Task<ReplaceResponse> SendAsync(SortedRecords records, bool isDryRun, CancellationToken token)
     {
         ReplaceTable table = new()
         {
@@ -72,9 +72,17 @@ internal sealed class ReplaceImport(FullImport import, ReplaceResponse target)
             MaxDeletePercent = (uint)import.MaxDeletePercent,
             DryRun = isDryRun,
         };
-        return ProgressDisplay.RunAsync(
-            _run.Context, records.MaxCount, () => Volatile.Read(ref _sent), Describe,
-            () => _run.Client.Backups.ReplaceAsync(table, Messages().ToAsyncEnumerable(), token));
+        try
+        {
+            return await ProgressDisplay.RunAsync(
+                _run.Context, records.MaxCount, () => Volatile.Read(ref _sent), Describe,
+                () => _run.Client.Backups.ReplaceAsync(table, Messages().ToAsyncEnumerable(), token));
+        }
+        // Once the last record is sent, a broken connection is an unknown outcome instead.
+        catch (RegattaException e) when (e.Kind == FailureKind.Unreachable)
+        {
+            throw new CommandException(ExitCode.Unreachable, e.Message, "nothing was changed; run the command again");
+        }
 
         IEnumerable<ReplaceRecord> Messages()
         {
