@@ -78,7 +78,7 @@ let private batches =
           Expect.stringContains result.Errors "line 6: " "the line")
 
       oneSite "writes to a draft, but --prune refuses a staged table and its draft" (fun shell ->
-          shell.Write [ "plan.yaml", "rings: [{name: canary, sites: [lab]}, {name: world}]" ]
+          shell.Write [ "plan.yaml", "rings: [{name: canary, sites: [default]}, {name: world}]" ]
           shell.Do "release init default --plan ~/plan.yaml"
           feed shell (numbered 1 50 "v")
           Expect.equal (shell.Output(ExitCode.Ok, "import ~/feed -t default@draft")) "written 50\nfailed 0\n" "the counts"
@@ -152,13 +152,13 @@ let private pruning =
           expectTable shell wanted)
 
       twoSites "writes nothing to a table that was recreated after the comparison" (fun leader follower _ ->
-          leader.Do "table create t"
           feed leader (numbered 1 300 "v")
 
-          for shell in [ leader; follower ] do
-              let recreate () = List.iter leader.Do [ "table delete t --yes"; "table create t" ]
-              let code, errors = shell.Confirm($"{prune} -t t", recreate)
+          for shell, table in [ leader, "a"; follower, "b" ] do
+              shell.Do $"table create {table}"
+              let recreate () = List.iter leader.Do [ $"table delete {table} --yes"; $"table create {table}" ]
+              let code, errors = shell.Confirm($"{prune} -t {table}", recreate)
               Expect.stringContains errors "was recreated, restored or recovered" "the error"
-              Expect.equal (code, leader.Output(ExitCode.Ok, "export -t t")) (ExitCode.Failed, "") "the exit code and the table") ]
+              Expect.equal (code, leader.Output(ExitCode.Ok, $"export -t {table}")) (ExitCode.Failed, "") "the code and the table") ]
 
 let tests = testList "regatta import" [ yield! batches; testList "--prune" pruning ]

@@ -31,7 +31,8 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
 
     /// <summary>Takes a deadline from the pool and starts it for the call.</summary>
     /// <param name="byDefault">The timeout to use if the client set no deadline.</param>
-    public CallDeadline Start(Call call, TimeSpan byDefault) => Start(call, call.IsCleaningUp ? DateTime.MaxValue : call.Deadline, byDefault);
+    public CallDeadline Start(Call call, TimeSpan byDefault) =>
+        Start(call, call.IsCleaningUp ? DateTime.MaxValue : call.Deadline, byDefault);
 
     /// <summary>
     /// Creates a deadline for the node's own background work. It has no time limit, and is cancelled when the node stops.

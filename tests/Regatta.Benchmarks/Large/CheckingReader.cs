@@ -8,7 +8,7 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Benchmarks.Large;
 
-/// <summary>Gets about 100 random keys a second from a site's first node, and compares their values with the data set. Thread-safe.</summary>
+/// <summary>Gets about 100 random keys a second from a site's first node, and checks their values. Thread-safe.</summary>
 internal sealed class CheckingReader : IAsyncDisposable
 {
     private readonly PeriodicTimer _timer = new(TimeSpan.FromMilliseconds(10), TimeProvider.System);

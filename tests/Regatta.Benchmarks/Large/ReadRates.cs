@@ -6,7 +6,7 @@ using Regatta.Benchmarks.Sites;
 
 namespace Regatta.Benchmarks.Large;
 
-/// <summary>Measures random gets by table size. All stores of one size take turns with a small table, against the machine's noise.</summary>
+/// <summary>Measures random gets by table size. All stores of one size take turns with a small table, to cancel out noise.</summary>
 internal sealed class ReadRates(LargeOptions options, Report report)
 {
     private const string Full = "Regatta";
