@@ -108,11 +108,7 @@ internal sealed class ReadRates(LargeOptions options, Report report)
     private async Task<Dictionary<Store, double>> MeasureAsync(Store[] stores, Store[] references)
     {
         foreach (Store store in stores)
-        {
-            await Site.RunAsync("sh", "-c", "find \"$0\" -type f -exec cat {} + >/dev/null 2>&1; sync", store.Site.Directory);
             await store.GetAsync(TimeSpan.FromSeconds(8));
-        }
-
         Dictionary<Store, List<double>> runs = stores.Concat(references).ToDictionary(static one => one, static _ => new List<double>());
         foreach (Store store in Enumerable.Repeat(runs.Keys, Rounds).SelectMany(static all => all))
             runs[store].Add(await store.GetAsync(TimeSpan.FromSeconds(3)));
@@ -133,6 +129,8 @@ internal sealed class ReadRates(LargeOptions options, Report report)
     {
         public async Task<double> GetAsync(TimeSpan duration)
         {
+            // Before each run, because some virtual machines drop the pages that were idle for a minute.
+            await Site.RunAsync("sh", "-c", "find \"$0\" -type f -exec cat {} + >/dev/null 2>&1; sync", Site.Directory);
             LoadOptions load = await Site.AtLeaderAsync() with { Keys = Keys, Warmup = TimeSpan.FromSeconds(0.3), Duration = duration };
             return (await new Side(Site, load).RunAsync(LoadOperation.Get, Callers)).PerSecond;
         }
