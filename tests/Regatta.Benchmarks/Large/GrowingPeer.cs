@@ -1,11 +1,12 @@
 using System.Diagnostics;
 using Grpc.Core;
 using Grpc.Net.Client;
+using Regatta.Benchmarks.Load;
 using Regatta.Benchmarks.Sites;
 
 namespace Regatta.Benchmarks.Large;
 
-/// <summary>Another store, which gets the <see cref="Dataset"/> in sorted transactions until its time is used up.</summary>
+/// <summary>Another store, which gets the <see cref="Dataset"/> in sorted transactions until its time or memory is used up.</summary>
 internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
 {
     // etcd allows 128 operations in a transaction.
@@ -14,6 +15,7 @@ internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
 
     private readonly Stopwatch _loading = new();
     private int _claimed;
+    private bool _isFull;
 
     public string Name => name;
 
@@ -23,7 +25,7 @@ internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
 
     public TimeSpan LoadTime => _loading.Elapsed;
 
-    /// <returns>False if the time was used up first.</returns>
+    /// <returns>False if the time or the memory was used up first.</returns>
     public async Task<bool> GrowAsync(int keys)
     {
         Dataset dataset = new(keys);
@@ -36,12 +38,21 @@ internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
 
         async Task WriteAsync()
         {
-            while (LoadTime < budget && Interlocked.Add(ref _claimed, PutsPerTransaction) - PutsPerTransaction is var first && first < keys)
+            while (MayLoad(Volatile.Read(ref _claimed))
+                && Interlocked.Add(ref _claimed, PutsPerTransaction) - PutsPerTransaction is var first && first < keys)
             {
                 IEnumerable<int> numbers = Enumerable.Range(first, Math.Min(PutsPerTransaction, keys - first));
                 await site.RetryAsync<bool, RpcException>(
                     () => site.PutAllAsync(channel, numbers.Select(number => (Dataset.Key(number), dataset.Value(number)))));
             }
         }
+    }
+
+    // etcd would exhaust the machine before its time is up.
+    private bool MayLoad(int claimed)
+    {
+        if (claimed % 10_000 == 0 && ProcessStatus.MiB(site.Pids[0], "RssAnon") > GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 2 >> 20)
+            _isFull = true;
+        return !_isFull && LoadTime < budget;
     }
 }

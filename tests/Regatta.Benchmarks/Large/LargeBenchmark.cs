@@ -26,7 +26,7 @@ internal static class LargeBenchmark
           --baseline PATH     For imports: a build that imports one record at a time, such as 1.0.0-rc.1.
           --etcd PATH         For reads: adds etcd.
           --go-regatta PATH   For reads: adds Go Regatta.
-          --load-seconds S    How long each of these two may load. [600]
+          --load-seconds S    How long each of these two may load. It also stops when its heap has half of the memory. [600]
           --pictures DIR      [artifacts/bench]
         """;
 

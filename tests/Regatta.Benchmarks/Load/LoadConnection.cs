@@ -25,10 +25,12 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
     private readonly IPEndPoint _endpoint = options.Endpoints[index % options.Endpoints.Length];
     private readonly ArrayBufferWriter<byte> _output = new(1 << 18);
     private readonly byte[] _input = new byte[1 << 20];
+    private static int _seeds;
+
     private readonly Dictionary<uint, Call> _calls = [];
     private readonly Queue<int> _idle = new(Enumerable.Range(0, callers).Where(caller => caller % options.Connections == index));
-    // Without a seed, or each run would read the keys that the last one has left in the caches.
-    private readonly Random _random = new();
+    // Each connection has its own seed, or a run would read the keys that the last one has left in the caches.
+    private readonly Random _random = new(Interlocked.Increment(ref _seeds));
     private uint _nextStream = 1;
     private int _maxStreams = 100;
     private long _sendWindow = ushort.MaxValue;
