@@ -1,7 +1,6 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
-using Regatta.Client;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
