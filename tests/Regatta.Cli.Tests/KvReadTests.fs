@@ -24,7 +24,11 @@ let private get =
                       let late = Grpc.Core.RpcException(Grpc.Core.Status(Grpc.Core.StatusCode.DeadlineExceeded, "late"))
                       let ranges () = site.State.Calls |> Seq.filter ((=) "Range") |> Seq.length
                       site.State.Fault <- fun _ _ -> if ranges () <= failures then raise late else Threading.Tasks.Task.CompletedTask
-                      let setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TIMEOUT", "" ] }
+
+                      let setup =
+                          { Run.plain with
+                              Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TIMEOUT", "" ] }
+
                       let! result = Run.withSetup setup ([ "kv"; "get"; "--all"; "--count-only" ] @ more)
                       Expect.equal (result.Code = ExitCode.Ok, ranges ()) expected $"success and calls after {failures} failures"
               })

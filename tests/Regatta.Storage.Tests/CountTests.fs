@@ -172,7 +172,7 @@ let private inTransaction =
         use view = new Metered(store.OpenView(), steps)
         let counts = [ for start in 0..9 -> TxnOp.Range(from start, 0L, false, true) :> TxnOp ].ToImmutableArray()
         let result = TableQueries.Evaluate(view, TxnCommand(ImmutableArray.Empty, counts, ImmutableArray.Empty), PageSize.Default)
-        Expect.equal [ for read in result.Responses -> (read :?> TxnOpResult.Range).Count ] [ 3000L..-1L..2991L ] "counts"
+        Expect.equal [ for read in result.Responses -> (read :?> TxnOpResult.Range).Count ] [ 3000L .. (-1L) .. 2991L ] "counts"
         Expect.isLessThan steps.Value 4000L "scanned records")
 
 let private replaced =
