@@ -56,8 +56,8 @@ let private server =
         Expect.contains stubs "Regatta.Protocol.V1.KV" "the stubs are recognized"
         forbid "Regatta.Server" (fun one -> within "Grpc" one.To || within "Microsoft.AspNetCore" one.To || stubs.Contains one.Used))
 
-/// Lowest first. All areas share the root and the first two folders.
-let private areas = [ "Calls"; "Options"; "Catalogue"; "Access"; "Sites"; "Kv"; "Releases"; "Operations" ]
+/// Lowest first. All areas share the root and the first three folders.
+let private areas = [ "Calls"; "Options"; "Events"; "Catalogue"; "Access"; "Sites"; "Kv"; "Releases"; "Operations" ]
 
 let private areaOf (name: string) = areas |> List.tryFindIndex (fun area -> within $"Regatta.Server.{area}" name)
 

@@ -5,11 +5,4 @@ open Regatta.Testing
 
 [<EntryPoint>]
 let main argv =
-    TestEntry.run
-        (testList
-            "Replication"
-            [ Regatta.Replication.Tests.PullTests.tests
-              Regatta.Replication.Tests.FeedTests.tests
-              Regatta.Replication.Tests.IntervalTreeTests.tests
-              Regatta.Replication.Tests.WatchTests.tests ])
-        argv
+    TestEntry.run (testList "Replication" [ Regatta.Replication.Tests.PullTests.tests; Regatta.Replication.Tests.FeedTests.tests ]) argv

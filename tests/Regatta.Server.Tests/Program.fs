@@ -6,4 +6,7 @@ open Regatta.Server.Tests
 open Regatta.Testing
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "server" [ AccessTests.tests; SiteStateTests.tests; VerdictTests.tests ]) argv
+let main argv =
+    TestEntry.run
+        (testList "server" [ AccessTests.tests; SiteStateTests.tests; VerdictTests.tests; IntervalTreeTests.tests; WatchTests.tests ])
+        argv

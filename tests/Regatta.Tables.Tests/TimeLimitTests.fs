@@ -4,8 +4,8 @@ open System
 open System.Threading
 open Expecto
 open Microsoft.Extensions.Time.Testing
+open Regatta.Core
 open Regatta.Transport
-open Regatta.RaftLog
 open Regatta.RaftLog.Engines
 open Regatta.Raft.DotNext
 open Regatta.Tables.Tests.Fixtures

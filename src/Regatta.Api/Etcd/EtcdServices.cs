@@ -38,15 +38,15 @@ internal sealed class EtcdServices(
         port.Add(binder => Lease.BindService(binder, Leases(table.Name)));
         port.Add(binder => Protocol.Etcd.Lock.BindService(binder, new EtcdLockService(table, queue, kv)));
         port.Add(binder => Election.BindService(binder, new EtcdElectionService(table, queue)));
-        port.Add(binder => Watch.BindService(binder, watch));
+        port.Add(binder => Protocol.Etcd.Watch.BindService(binder, watch));
         port.Add(binder => Cluster.BindService(binder, new EtcdClusterService(table, maintenance, nodes, access)));
         port.Add(binder => Maintenance.BindService(binder, new EtcdMaintenanceService(table, maintenance, copies)));
         port.Add(binder => Auth.BindService(binder, new EtcdAuthService(table, maintenance, access)));
         port.Add(binder => Health.BindService(binder, health));
         static ServiceDescriptor[] Descriptors() =>
         [
-            KV.Descriptor, Lease.Descriptor, Watch.Descriptor, Protocol.Etcd.Lock.Descriptor, Election.Descriptor, Cluster.Descriptor,
-            Maintenance.Descriptor, Auth.Descriptor, Health.Descriptor, ReflectionAlpha.Descriptor,
+            KV.Descriptor, Lease.Descriptor, Protocol.Etcd.Watch.Descriptor, Protocol.Etcd.Lock.Descriptor, Election.Descriptor,
+            Cluster.Descriptor, Maintenance.Descriptor, Auth.Descriptor, Health.Descriptor, ReflectionAlpha.Descriptor,
         ];
         port.Add(binder => ReflectionAlpha.BindService(binder, new LazyAlphaReflection(Descriptors)));
     }

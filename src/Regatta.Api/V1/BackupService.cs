@@ -3,9 +3,9 @@ using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
+using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Imports;
-using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.V1;
 

@@ -1,6 +1,6 @@
 using Grpc.Core;
 using Regatta.Api.Transport;
-using Regatta.RaftLog;
+using Regatta.Core;
 using Regatta.Server;
 
 namespace Regatta.Api.V1;

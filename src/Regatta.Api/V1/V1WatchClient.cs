@@ -5,10 +5,9 @@ using Regatta.Api.Messages;
 using Regatta.Core;
 using Regatta.Protocol.V1;
 using Regatta.Replication;
-using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Kv.Watches;
-using WatchEvent = Regatta.Replication.Watch.WatchEvent;
+using WatchEvent = Regatta.Server.Events.WatchEvent;
 using WireEvent = Regatta.Protocol.V1.WatchEvent;
 
 namespace Regatta.Api.V1;

@@ -117,8 +117,8 @@ internal static class ServerServices
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
         .AddSingleton(static parts =>
             new PromotionRights(parts.Get<NodeCertificates>().LeaderSite, parts.Get<AccessControl>().PromotionObjection))
-        .AddSingleton(static parts => parts.Create<AccessAdmin>(() => parts.Get<NodeCertificates>().OwnKeys)).Add<LeaseAccess>()
-        .Add<SitePlacements>().Add<SiteAdmin>().Add<TableEraser>()
+        .AddSingleton(static parts => parts.Create<AccessWriter>(() => parts.Get<NodeCertificates>().OwnKeys)).Add<LeaseAccess>()
+        .Add<AccessAdmin>().Add<SitePlacements>().Add<SiteAdmin>().Add<TableEraser>()
         .AddLoop<TableEraser>(static eraser => eraser.RunAsync)
         .AddLoop<AccessControl>(static control => control.ExpireStoredTokensAsync)
         .AddLoop<AccessControl>(static control =>

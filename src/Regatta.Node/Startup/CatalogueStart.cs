@@ -1,7 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security.Connections;

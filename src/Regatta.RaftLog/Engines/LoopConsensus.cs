@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Raft.Core;
 using Regatta.Raft.Loop;
 using Regatta.RaftLog.Log;

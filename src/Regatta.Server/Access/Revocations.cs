@@ -1,7 +1,7 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.Replication.Watch;
+using Regatta.Server.Events;
 
 namespace Regatta.Server.Access;
 

@@ -1,7 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Routing;

@@ -1,5 +1,5 @@
+using Regatta.Core;
 using Regatta.Protocol.Peer;
-using Regatta.RaftLog;
 using Regatta.Security.Connections;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

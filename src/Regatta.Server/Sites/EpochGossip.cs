@@ -5,7 +5,6 @@ using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Calls;

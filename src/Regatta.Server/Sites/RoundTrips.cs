@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Replication.Pull;
 
 namespace Regatta.Server.Sites;

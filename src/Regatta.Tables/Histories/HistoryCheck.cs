@@ -1,6 +1,5 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.RaftLog.Engines;
 using Regatta.RaftLog.Log;
 using Regatta.Transport;

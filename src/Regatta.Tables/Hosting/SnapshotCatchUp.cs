@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
-using Regatta.RaftLog;
+using Regatta.Core;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Groups;

@@ -2,7 +2,6 @@ using System.Buffers.Binary;
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.RaftLog.Engines;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;

@@ -1,6 +1,5 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.RaftLog.Log;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;

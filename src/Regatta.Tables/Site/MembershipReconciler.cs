@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Raft.Core;
-using Regatta.RaftLog;
 using Regatta.RaftLog.Engines;
 using Regatta.RaftLog.Log;
 using Regatta.Tables.Groups;

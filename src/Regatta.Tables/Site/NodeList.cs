@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using System.Text;
+using Regatta.Core;
 using Regatta.Raft.Core;
-using Regatta.RaftLog;
 using Regatta.RaftLog.Log;
 using Regatta.Transport;
 

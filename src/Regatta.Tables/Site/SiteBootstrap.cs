@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 using Microsoft.Extensions.Logging;
-using Regatta.RaftLog;
+using Regatta.Core;
 using Regatta.RaftLog.Engines;
 using Regatta.Storage.DataDirectory;
 using Regatta.Transport;

@@ -1,4 +1,4 @@
-using Regatta.RaftLog;
+using Regatta.Core;
 using Regatta.Transport;
 
 namespace Regatta.Tables.Snapshots;

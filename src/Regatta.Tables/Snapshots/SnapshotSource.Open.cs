@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.RaftLog;
 
 namespace Regatta.Tables.Snapshots;
 

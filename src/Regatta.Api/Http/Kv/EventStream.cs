@@ -5,8 +5,8 @@ using System.Text;
 using System.Text.Json;
 using Microsoft.AspNetCore.Http;
 using Regatta.Core;
-using Regatta.Replication.Watch;
 using Regatta.Server;
+using Regatta.Server.Events;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;
 

@@ -3,7 +3,6 @@ using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Core;
 using Regatta.Protocol.Sessions;
-using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Kv.Conditional;

@@ -1,8 +1,8 @@
 using System.Buffers.Text;
 using System.Globalization;
 using Regatta.Core;
-using Regatta.Replication.Watch;
 using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
 
 namespace Regatta.Api.Http.Kv;
 

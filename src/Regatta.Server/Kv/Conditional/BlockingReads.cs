@@ -1,5 +1,4 @@
 using Google.Protobuf;
-using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Kv.Watches;

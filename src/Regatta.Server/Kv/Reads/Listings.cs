@@ -1,8 +1,8 @@
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Watches;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Routing;
 

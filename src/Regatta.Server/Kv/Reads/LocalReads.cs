@@ -3,7 +3,6 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Core.Admission;
 using Regatta.Core.Queries;
-using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;

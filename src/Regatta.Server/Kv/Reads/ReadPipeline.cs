@@ -1,5 +1,5 @@
 using Google.Protobuf;
-using Regatta.RaftLog;
+using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

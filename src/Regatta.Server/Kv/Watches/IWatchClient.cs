@@ -1,8 +1,8 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
+using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 

@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.Replication.Watch;
 using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Watches;

@@ -1,4 +1,3 @@
-using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;

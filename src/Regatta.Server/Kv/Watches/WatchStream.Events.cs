@@ -1,5 +1,5 @@
-using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
+using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 

@@ -1,9 +1,9 @@
 using System.Text;
 using Regatta.Core;
 using Regatta.Core.Queries;
-using Regatta.Replication.Watch;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Events;
 
 namespace Regatta.Server.Operations.Admin;
 

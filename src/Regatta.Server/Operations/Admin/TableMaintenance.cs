@@ -1,10 +1,10 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Replication.Pull;
-using Regatta.Replication.Watch;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Events;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.FollowerSite;
 using Regatta.Server.Sites.Members;

@@ -1,8 +1,8 @@
 using System.Security.Cryptography;
 using Google.Protobuf;
 using Regatta.Backups;
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;

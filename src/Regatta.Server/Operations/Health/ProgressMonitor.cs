@@ -1,7 +1,7 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Security.Connections;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;

@@ -1,6 +1,6 @@
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Quotas;

@@ -1,5 +1,4 @@
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;

@@ -1,7 +1,7 @@
 using System.Globalization;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Security.Connections;
 using Regatta.Server.Kv.Readers;
 

@@ -1,9 +1,9 @@
 using System.Globalization;
 using System.Net.Http.Headers;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Security.Connections;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Judging;

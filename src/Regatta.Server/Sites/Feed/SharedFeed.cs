@@ -1,7 +1,6 @@
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Replication.Feed;
 using Regatta.Server.Catalogue;
 using Regatta.Tables;

@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Replication.Relays;

@@ -1,7 +1,7 @@
 using Google.Protobuf;
 using Microsoft.Extensions.Logging;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
-using Regatta.RaftLog;
 using Regatta.Replication.Pull;
 using Regatta.Server.Sites.Members;
 

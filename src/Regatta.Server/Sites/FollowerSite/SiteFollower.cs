@@ -2,7 +2,6 @@ using System.Collections.Immutable;
 using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;

@@ -46,7 +46,7 @@ internal sealed partial class SiteAdmin
             AccessPolicy after =
                 policy with { Rules = policy.Rules.RemoveRange(revoked), Placements = policy.Placements.SetItem(name, forgotten) };
             if (!revoked.IsEmpty)
-                admin.ThrowIfLockedOut(after.Rules, call);
+                rules.ThrowIfLockedOut(after.Rules, call);
             ThrowIfLimited(call, after);
             change.Plan.Add(
                 $"site {name} will leave all lists of sites, and get no tables until `regatta limit set site-tables {name} unlimited`");

@@ -15,7 +15,7 @@ namespace Regatta.Server.Sites.Joining;
 /// </summary>
 internal sealed partial class SiteAdmin(
     Authorizer access,
-    AccessAdmin admin,
+    AccessWriter rules,
     SitePlacements placements,
     PromotionRights rights,
     SiteLeadership leadership,
@@ -95,7 +95,7 @@ internal sealed partial class SiteAdmin(
         access.CheckTablesToken(call);
         SiteReport[] sites = [.. (await reports.AllAsync(call.Cancellation)).Sites];
         SiteChange change = new();
-        long revision = await admin.ChangeAsync(policy => plan(policy, sites, change = new()) is var all && isDryRun ? [] : all, call);
+        long revision = await rules.ChangeAsync(policy => plan(policy, sites, change = new()) is var all && isDryRun ? [] : all, call);
         change.Revision = (ulong)revision;
         return change;
     }

@@ -21,7 +21,7 @@ namespace Regatta.Server.Sites.Joining;
 /// </summary>
 /// <remarks>See docs/design/decisions/0057.</remarks>
 internal sealed class SiteInviter(
-    TableCatalogue catalogue, AccessAdmin admin, Authorizer access, JoinAuthority authority, SiteLeadership leadership, SiteNodes nodes,
+    TableCatalogue catalogue, AccessWriter rules, Authorizer access, JoinAuthority authority, SiteLeadership leadership, SiteNodes nodes,
     SiteReports reports, PromotionRights rights, CallDeadlines deadlines, TimeProvider time)
 {
     private const int SecretBytes = 32;
@@ -64,7 +64,7 @@ internal sealed class SiteInviter(
         common.Issuers.AddRange([.. upstream.Except(common.Issuers).Where(IsOwnBalancer)]);
         bool hasReported = (await reports.AllAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
         JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(common) { Secret = NewSecret() })];
-        await admin.ChangeAsync(
+        await rules.ChangeAsync(
             policy => NameObjection(request, policy, hasReported) is { } objection
                 ? throw objection.ToException()
                 : [.. request.Add ? [] : SetUp(request, policy), .. Records(request, upstream, tokens)],

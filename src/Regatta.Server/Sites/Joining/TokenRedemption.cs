@@ -15,7 +15,7 @@ namespace Regatta.Server.Sites.Joining;
 /// Thread-safe.
 /// </summary>
 internal sealed class TokenRedemption(
-    TableCatalogue catalogue, AccessAdmin admin, Authorizer access, JoinAuthority authority, SiteLeadership leadership,
+    TableCatalogue catalogue, AccessWriter rules, Authorizer access, JoinAuthority authority, SiteLeadership leadership,
     CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>The <see cref="Call.Method"/> of the one call between sites that needs no certificate.</summary>
@@ -34,7 +34,7 @@ internal sealed class TokenRedemption(
         // Issue the certificate before the token is spent, because issuing can fail.
         RedeemResponse reply = authority.Issue(invitation, key);
         if (invitation.KeyHash != keyHash)
-            await admin.ChangeAsync(_ => Bind(Authorize(call, recordKey, keyHash)), call);
+            await rules.ChangeAsync(_ => Bind(Authorize(call, recordKey, keyHash)), call);
         return reply;
 
         TxnOp[] Bind(InvitationRecord current) =>

@@ -24,7 +24,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </remarks>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
+    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessWriter rules, SitePlacements placements,
     Offers offers, CycleTrace cycles, Voter voter, LatestReports latest,
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {

@@ -1,7 +1,7 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Peer;
-using Regatta.RaftLog;
 using Regatta.Server.Options;
 using Regatta.Tables;
 

@@ -2,7 +2,6 @@ using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.FollowerSite;

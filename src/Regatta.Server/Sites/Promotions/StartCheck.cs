@@ -3,7 +3,6 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;

@@ -1,7 +1,7 @@
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
-using Regatta.RaftLog;
 
 namespace Regatta.Server.Sites.Reports;
 

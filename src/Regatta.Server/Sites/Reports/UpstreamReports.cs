@@ -1,5 +1,5 @@
+using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 

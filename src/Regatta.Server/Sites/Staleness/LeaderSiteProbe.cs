@@ -1,8 +1,8 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
+using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;

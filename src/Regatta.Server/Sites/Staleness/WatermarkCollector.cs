@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using Regatta.Core;
-using Regatta.RaftLog;
 using Regatta.Replication.Freshness;
 using Regatta.Server.Catalogue;
 

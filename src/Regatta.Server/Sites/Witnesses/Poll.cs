@@ -1,7 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
-using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security.Connections;

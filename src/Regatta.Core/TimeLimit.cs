@@ -1,4 +1,4 @@
-namespace Regatta.RaftLog;
+namespace Regatta.Core;
 
 /// <summary>
 /// Provides a token that is cancelled after a timeout, or when any of the given tokens is cancelled. Use this instead of calling

@@ -1,10 +1,10 @@
-module Regatta.Replication.Tests.IntervalTreeTests
+module Regatta.Server.Tests.IntervalTreeTests
 
 open System
 open System.Collections.Generic
 open Expecto
 open Regatta.Core
-open Regatta.Replication.Watch
+open Regatta.Server.Kv.Watches
 open Regatta.Testing
 
 let tests =

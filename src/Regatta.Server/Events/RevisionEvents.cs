@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Core.Changes;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Events;
 
 /// <summary>
 /// Converts changelog records to watch events, in order. It works one record at a time, so it can handle revisions of any size. Not

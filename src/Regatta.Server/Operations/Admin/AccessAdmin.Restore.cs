@@ -5,7 +5,7 @@ using static Regatta.Server.NameList;
 using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 using RestoreAccessResponse = Regatta.Protocol.V1Ext.RestoreAccessResponse;
 
-namespace Regatta.Server.Sites.LeaderSite;
+namespace Regatta.Server.Operations.Admin;
 
 // Installs the rules, tokens, table limits and joined sites of a backup. See docs/design/decisions/0081.
 internal sealed partial class AccessAdmin
@@ -27,13 +27,13 @@ internal sealed partial class AccessAdmin
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         RestoreAccessResponse response = new();
-        AccessPolicy current = Policy();
+        AccessPolicy current = writer.Policy();
         if (Plan(current) is not [_, ..] planned)
             return response;
         if (isDryRun)
-            ThrowIfCredentialsAreAtRisk(current, planned, call);
+            writer.ThrowIfCredentialsAreAtRisk(current, planned, call);
         else
-            await ChangeAsync(Plan, call);
+            await writer.ChangeAsync(Plan, call);
         return response;
 
         TxnOp[] Plan(AccessPolicy policy)

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Events;
 
 /// <summary>
 /// The revision of a watch event, with the chain hashes (running hashes of the table's history) before and after it. They let a resumed
@@ -8,4 +8,4 @@ namespace Regatta.Replication.Watch;
 /// </summary>
 /// <param name="Before">The chain hash at the previous revision, or null if unknown.</param>
 /// <param name="Chain">The chain hash at this revision.</param>
-public sealed record WatchedRevision(long Number, ChainHash? Before, ChainHash Chain);
+internal sealed record WatchedRevision(long Number, ChainHash? Before, ChainHash Chain);

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>How far a watch has read the changelog, with the hash that identifies the history up to there.</summary>
 /// <param name="Next">The next revision to read.</param>

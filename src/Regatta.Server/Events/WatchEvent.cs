@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Events;
 
 /// <summary>A put or delete of one key, as a watch reports it.</summary>
 /// <param name="In">The revision in which the change was made.</param>
@@ -9,7 +9,7 @@ namespace Regatta.Replication.Watch;
 /// <param name="CreateRevision">The key's create revision after the change, or 0 for a delete.</param>
 /// <param name="Version">The key's version after the change, or 0 for a delete.</param>
 /// <param name="Replaced">The key's mod revision before the change, or 0 if the key did not exist.</param>
-public readonly record struct WatchEvent(
+internal readonly record struct WatchEvent(
     WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version,
     long Replaced)
 {

@@ -1,4 +1,4 @@
-namespace Regatta.Replication.Tests
+namespace Regatta.Server.Tests
 
 open System
 open System.Collections.Generic

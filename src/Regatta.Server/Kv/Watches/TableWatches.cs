@@ -2,15 +2,16 @@ using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
 using Regatta.Platform;
+using Regatta.Server.Events;
 using Regatta.Tables;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
 /// Manages the watches of one table on this node (guarantee G8). Watches that have caught up share one changelog reader, which decodes each
 /// new revision once and delivers its events to the matching watches. The reader runs only while it has watches. Thread-safe.
 /// </summary>
-public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
+internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
 {
     private static readonly TimeSpan Glance = TimeSpan.FromSeconds(1);
 

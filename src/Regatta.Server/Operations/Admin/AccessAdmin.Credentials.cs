@@ -2,12 +2,11 @@ using System.Buffers.Text;
 using System.Security.Cryptography;
 using Regatta.Core;
 using Regatta.Server.Access;
-using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using CreateTokenResponse = Regatta.Protocol.V1Ext.CreateTokenResponse;
 
-namespace Regatta.Server.Sites.LeaderSite;
+namespace Regatta.Server.Operations.Admin;
 
 // Creates and deletes tokens, and revokes the keys of certificates. See docs/design/decisions/0084.
 internal sealed partial class AccessAdmin
@@ -45,7 +44,7 @@ internal sealed partial class AccessAdmin
         call.AuditDetail = expires is null ? null : $"expires at {expires:u}";
         string token = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
         byte[] key = AccessRecords.KeyOfToken(StoredToken.IdOf(AccessRecords.HashOf(token), expires));
-        await ChangeAsync(
+        await writer.ChangeAsync(
             policy =>
             [
                 new TxnOp.Put(key, AccessRecords.EncodeToken(who, now), WantPrevious: false),
@@ -59,7 +58,7 @@ internal sealed partial class AccessAdmin
     public Task<long> DeleteTokensAsync(Call call, string who)
     {
         access.AuthorizeAccessChange(call, who);
-        return ChangeAsync(
+        return writer.ChangeAsync(
             policy => Deletions(policy, owner => owner == who, call) is { Length: > 0 } deletions
                 ? deletions
                 : throw (policy.Tokens.Any(token => token.Value == who) ? OnlyOwnToken : NoTokens).ToException(),
@@ -73,7 +72,7 @@ internal sealed partial class AccessAdmin
         access.AuthorizeAccessChange(call, RevokedKeys.IsHash(hash) ? $"the key {hash}" : "a malformed key");
         if (!RevokedKeys.IsHash(hash))
             throw ServerError.Invalid("key_hash must be the SHA-256 of a public key, as 64 hexadecimal digits").ToException();
-        return ChangeAsync(
+        return writer.ChangeAsync(
             policy => policy.IsOpen
                 ? throw ServerError.Precondition(
                     "revoking a key needs access rules: run `regatta access grant YOU '*' admin` first").ToException()
@@ -93,43 +92,4 @@ internal sealed partial class AccessAdmin
     }
 
     private static TxnOp Deletion(StoredToken token) => TableCatalogue.Delete(AccessRecords.KeyOfToken(token.Id));
-
-    /// <summary>Refuses a change that could leave no administrator with a lasting credential, or that would cut this node off.</summary>
-    private void ThrowIfCredentialsAreAtRisk(AccessPolicy before, TxnOp[] changes, Call call)
-    {
-        AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
-        // This also stops the second of two administrators who revoke each other's keys at the same time.
-        if (after.ObjectionToKey(call.Identity) is not null)
-            throw ServerError.Precondition(
-                "this change would lock you out, because the key of your own certificate would be revoked; "
-                    + "use a certificate with a new key").ToException();
-        if (ownKeys().Except(before.RevokedKeys).Any(after.RevokedKeys.Contains))
-            throw ServerError.Precondition(
-                "this change would revoke the key of the node that you are connected to; "
-                    + "first give a new key to every node that uses it").ToException();
-        if (call.BearerToken is not { } carried || after.IsOpen)
-            return;
-
-        // The caller remains an administrator. That is enough, unless the caller's token is deleted or expires. A person can renew an
-        // ID token, but the job that has one from a named issuer may never run again.
-        StoredToken? own = before.TokensByHash.GetValueOrDefault(AccessRecords.HashOf(carried));
-        bool isRenewable = IdTokens.IsJwt(carried) && !SignInNames.IsOfNamedIssuer(access.CallerOf(call).Name);
-        if (own is null ? isRenewable || (before.IsOpen && !IdTokens.IsJwt(carried)) : own.Expires is null)
-            return;
-        bool mayRemoveAdministrator = before.IsOpen || after.RevokedKeys.Count > before.RevokedKeys.Count
-            || before.Rules.Any(rule => rule.IsFullAdmin && !after.Rules.Any(kept => kept.IsFullAdmin && kept.Who == rule.Who))
-            || before.PermanentAdminTokens().Any(IsDeleted)
-            || after.Placements.Keys.Select(Caller.OfSiteName).Concat(catalogue.AllSiteNodes().Select(SitePlacements.IdentityOf))
-                .Any(IsLimitedAdministrator);
-        if (mayRemoveAdministrator && after.PermanentAdminTokens().All(IsDeleted))
-            throw ServerError.Precondition(
-                "this change could lock all administrators out once your token has expired; "
-                    + "use a client certificate or a permanent token").ToException();
-
-        bool IsLimitedAdministrator(Caller site) => before.LimitOf(site) is null && after.LimitOf(site) is not null
-            && after.Rules.Any(rule => rule.IsFullAdmin && rule.Concerns(site));
-
-        bool IsDeleted(StoredToken token) => AccessRecords.KeyOfToken(token.Id) is var key
-            && changes.Any(change => change is TxnOp.DeleteRange && change.Keys().Start.Span.SequenceEqual(key));
-    }
 }

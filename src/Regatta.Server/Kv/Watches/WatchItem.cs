@@ -1,10 +1,11 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Server.Events;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>A message that a watch produces for its client: events, a progress notification, or the end of the watch.</summary>
-public abstract record WatchItem
+internal abstract record WatchItem
 {
     private WatchItem() { }
 
@@ -47,7 +48,7 @@ public abstract record WatchItem
 }
 
 /// <summary>The reason why a watch has ended.</summary>
-public abstract record WatchEnd
+internal abstract record WatchEnd
 {
     private WatchEnd() { }
 

@@ -1,4 +1,6 @@
-namespace Regatta.Replication.Watch;
+using Regatta.Server.Events;
+
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
 /// Groups the watches that have caught up and watch the same key range. Their queues share batches of events, so each batch is stored only

@@ -1,8 +1,9 @@
 using System.Collections.Immutable;
 using Regatta.Core;
+using Regatta.Server.Events;
 using Regatta.Storage;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
 /// A watch on a key range of a table. It first catches up by reading the changelog, one page per call of <see cref="Next"/>. After that,
@@ -10,7 +11,7 @@ namespace Regatta.Replication.Watch;
 /// slow client therefore uses little memory, delays no one, and misses no event that is still in the changelog.
 /// </summary>
 /// <remarks><see cref="Next"/> must not be called concurrently. All other members are thread-safe.</remarks>
-public sealed class Watch
+internal sealed class Watch
 {
     private const int MostBatches = 1024;
     private const int PageBytes = 64 << 10;

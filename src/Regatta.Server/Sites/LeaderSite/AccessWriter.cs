@@ -7,74 +7,21 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Witnesses;
 using Regatta.Tables;
-using AccessChanged = Regatta.Protocol.V1Ext.AccessChanged;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
 /// <summary>
-/// Lets administrators list and change the access rules and tokens in the catalogue. Refuses any change that would lock the caller out.
-/// Methods that make a change return the catalogue's revision. Thread-safe.
+/// Commits changes of the access rules and tokens at the leader site. Refuses a change that would lock the administrators out, or would
+/// endanger a promotion or the site's lease. Thread-safe.
 /// </summary>
 /// <param name="ownKeys">Returns the hashes of the keys in this node's certificates.</param>
-internal sealed partial class AccessAdmin(
+internal sealed partial class AccessWriter(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
-    ServedTables served, SiteLease lease, LeaseRenewal renewal, TimeProvider time, Func<IEnumerable<string>> ownKeys)
+    ServedTables served, SiteLease lease, LeaseRenewal renewal, Func<IEnumerable<string>> ownKeys)
 {
-    private const string RegisterAgain =
-        "the nodes of this rule that version 1.0.0-rc.1 has registered are unlisted until they reach the leader site again";
-
     private static readonly ServerError Elsewhere =
         new(ErrorKind.FailedPrecondition,
             "this node is not at the leader site, so it cannot change access rules, tokens or sites; use a node of the leader site");
-
-    private static readonly ServerError NoRule = ServerError.NotFound(
-        "no access rule has exactly this identity or group, table pattern and key prefix; `regatta access list` shows all rules");
-
-    public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
-    {
-        access.AuthorizeAccessChange(call, rule.ToString());
-        if (rule.Problem() is { } problem)
-            throw ServerError.Invalid(problem).ToException();
-        if (rule.Who == AccessRule.Everybody)
-            access.ThrowIfOutlivesCaller(call, expires: null, "a rule for everybody");
-        string[] notes = [];
-        long revision = await ChangeAsync(
-            policy =>
-            {
-                ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
-                AccessRule[] forFollowers = RulesForFollowers(policy, [AccessRecords.Put(rule)]);
-                TxnOp[] unlisted = UnlistUnchecked(policy, rule);
-                notes = [.. NotesOn(forFollowers), .. unlisted.Length > 0 ? [RegisterAgain] : Array.Empty<string>()];
-                // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
-                // name.
-                TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
-                return [AccessRecords.Put(rule), .. deletions, .. unlisted, .. forFollowers.Select(AccessRecords.Put)];
-            },
-            call);
-        return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
-    }
-
-    public Task<long> RevokeAsync(Call call, AccessRule rule)
-    {
-        access.AuthorizeAccessChange(call, rule.ToString());
-        return ChangeAsync(
-            policy =>
-            {
-                if (!policy.Rules.Any(other => IsSame(other, rule)))
-                    throw NoRule.ToException();
-                ThrowIfLockedOut(policy.Rules.RemoveAll(other => IsSame(other, rule)), call);
-                return [TableCatalogue.Delete(AccessRecords.KeyOf(rule))];
-            },
-            call);
-    }
-
-    public async Task<AccessPolicy> ListAsync(Call call)
-    {
-        access.Authorize(call, RequiredAccess.SiteAdmin);
-        using CallDeadline deadline = deadlines.Start(call);
-        await catalogue.Group.BarrierAsync(deadline);
-        return Policy();
-    }
 
     /// <summary>
     /// Revokes the tokens and rights that are already revoked in the calling site's catalogue. Changes nothing unless that site has the
@@ -135,21 +82,7 @@ internal sealed partial class AccessAdmin(
         bool Loses(Caller site) => after.LimitOf(site) is { } limit && !(before.LimitOf(site) is { } had && limit.Includes(had));
     }
 
-    /// <summary>
-    /// Returns operations that delete the node records of 1.0.0-rc.1 to which a rule would give the right <c>promote</c>. A relay may have
-    /// invented them. Real nodes register again.
-    /// </summary>
-    private TxnOp[] UnlistUnchecked(AccessPolicy policy, AccessRule rule) => policy.IsOpen || !rule.Rights.HasFlag(AccessRights.Promote)
-        ? []
-        : [.. catalogue.AllSiteNodes()
-            .Where(node => node is { IsChecked: false, Who: not null } && node.Site != leadership.Site
-                && rule.Concerns(node.ProvenIdentity) && !policy.Grants(node.ProvenIdentity, AccessRights.Promote))
-            .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId)))];
-
-    private static bool IsSame(AccessRule one, AccessRule other) =>
-        (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);
-
-    private AccessPolicy Policy()
+    public AccessPolicy Policy()
     {
         using ITableView view = catalogue.Group.Reader.OpenView();
         return AccessRecords.Read(view);

@@ -1,11 +1,12 @@
 /// Tests of watches whose table is replaced by another history or by an older state.
-module Regatta.Replication.Tests.WatchHistoryTests
+module Regatta.Server.Tests.WatchHistoryTests
 
 open System
 open Expecto
 open Regatta
 open Regatta.Tables
-open Regatta.Replication.Watch
+open Regatta.Server.Events
+open Regatta.Server.Kv.Watches
 open Regatta.Testing
 
 let private incarnation = Core.Incarnation(Guid(Array.init 16 byte), 1L)

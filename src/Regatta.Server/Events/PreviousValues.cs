@@ -3,7 +3,7 @@ using Regatta.Core;
 using Regatta.Core.Changes;
 using Regatta.Core.Queries;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Events;
 
 /// <summary>
 /// Looks up the previous values for watch events (etcd's <c>prev_kv</c>) in the changelog, using <see cref="PastValues"/>. Compacted values

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>The point in a table's history at which a watch starts or resumes.</summary>
 /// <param name="Revision">The first revision to deliver, 1 or more. It can be a future revision.</param>
@@ -9,4 +9,4 @@ namespace Regatta.Replication.Watch;
 /// The running hash of the history that the client saw before <paramref name="Revision"/>, or null if unknown. The watch ends if the
 /// table's hash differs.
 /// </param>
-public readonly record struct WatchStart(long Revision, long Skip, ChainHash? Chain);
+internal readonly record struct WatchStart(long Revision, long Skip, ChainHash? Chain);

@@ -1,12 +1,12 @@
 using Regatta.Core;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Events;
 
 /// <summary>
 /// Lets the operator read surplus writes: those that a site discarded after a change of the leader site, because the new leader site did
 /// not have them. They are read from the table's old state, which is kept read-only.
 /// </summary>
-public static class SurplusChanges
+internal static class SurplusChanges
 {
     private const int PageBytes = 256 << 10;
 

@@ -3,8 +3,9 @@ using Regatta.Core;
 using Regatta.Security;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
 
-namespace Regatta.Server.Sites.LeaderSite;
+namespace Regatta.Server.Operations.Admin;
 
 // When the first access rule is added, also grants the known follower sites the right to follow. The first rule turns on access control,
 // which would otherwise stop their replication. They would then never receive the rule, and would stay open to everybody.

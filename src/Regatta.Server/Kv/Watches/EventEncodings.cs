@@ -1,12 +1,13 @@
 using System.Collections.Immutable;
+using Regatta.Server.Events;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
 /// Caches the serialized form of a batch of events that several watches receive, so that the batch is serialized only once per wire
 /// protocol. Thread-safe.
 /// </summary>
-public sealed class EventEncodings
+internal sealed class EventEncodings
 {
     private readonly Lock _gate = new();
     private readonly List<(Delegate Encode, byte[] Bytes)> _known = [];

@@ -1,11 +1,12 @@
 /// Watches of a table during writes and compactions, by clients that read at random times, leave and return: each must get every change of
 /// its keys once and in order.
-module Regatta.Replication.Tests.WatchTests
+module Regatta.Server.Tests.WatchTests
 
 open System
 open Expecto
 open Regatta
-open Regatta.Replication.Watch
+open Regatta.Server.Events
+open Regatta.Server.Kv.Watches
 open Regatta.Testing
 
 /// What an event said of what was there before, when the changelog began at a revision.

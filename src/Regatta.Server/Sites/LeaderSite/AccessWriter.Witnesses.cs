@@ -7,7 +7,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 
 // Refuses access rule changes that would cost the leader site its lease from the witnesses. Only sites with the 'promote' right can cast or
 // receive votes. Without the lease the site could not write, so it could not even undo the change.
-internal sealed partial class AccessAdmin
+internal sealed partial class AccessWriter
 {
     private void ThrowIfLeaseIsAtRisk(AccessPolicy before, TxnOp[] changes)
     {

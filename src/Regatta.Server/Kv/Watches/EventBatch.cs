@@ -1,4 +1,6 @@
-namespace Regatta.Replication.Watch;
+using Regatta.Server.Events;
+
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
 /// A batch of events, in whole revisions, shared by all watches of a <see cref="WatchGroup"/>. Events are appended until a watch takes the

@@ -1,8 +1,9 @@
-namespace Regatta.Replication.Tests
+namespace Regatta.Server.Tests
 
 open System
 open Regatta
-open Regatta.Replication.Watch
+open Regatta.Server.Events
+open Regatta.Server.Kv.Watches
 
 /// An event of a watch, to be compared.
 type Seen = { Revision: int64; Key: string; Value: string option; Created: int64; Version: int64 }

@@ -1,6 +1,6 @@
 using Regatta.Core;
 
-namespace Regatta.Replication.Watch;
+namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
 /// Maps key ranges to values, and finds the ranges that contain a key. An update takes O(log n), and a search takes O(log n) per match. Not
