@@ -1,6 +1,6 @@
 ------------------------------ MODULE RaftCore ------------------------------
 (* The steps of src/Regatta.Raft/Core/RaftCore.cs, one for one, with messages that are lost, repeated and reordered, and disks that lose what was not synced. The explorer in
-   spec/Regatta.Exploration/CoreExplorer.fs drives three real cores through the same steps and must count the same number of states. *)
+   tests/Regatta.Spec.Tests/CoreExplorer.fs drives three real cores through the same steps and must count the same number of states. *)
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS

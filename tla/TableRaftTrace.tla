@@ -1,6 +1,6 @@
 --------------------------- MODULE TableRaftTrace ---------------------------
 (* Checks that a trace of three nodes is a behaviour of TableRaft. The module TraceData has the trace as a sequence of actions. It is
-   written by a test (tests/Regatta.Tables.Tests/TlcTraceTests.fs); the translation is spec/Regatta.Spec/TlaTrace.fs. The trace is a
+   written by a test (tests/Regatta.Tables.Tests/Groups/TlcTraceTests.fs); the translation is spec/Regatta.Spec/TlaTrace.fs. The trace is a
    behaviour if TLC refutes Unfinished. *)
 EXTENDS TableRaft, TraceData
 

@@ -23,7 +23,7 @@ let private forbid name (isForbidden: Dependency -> bool) =
     ofProject (named name) |> List.filter isForbidden |> List.map describe |> expectNone
 
 let private cycles =
-    [ for project in projects ->
+    [ for project in List.filter isBuilt projects ->
           testCase $"the namespaces of {project.Name} have no cycle" (fun () ->
               // For each pair of namespaces a few uses: the pair with the fewest is usually the wrong one.
               [ for (from, target), uses in onCycles (ofProject project) |> List.groupBy (fun one -> one.From, one.To) do
@@ -138,6 +138,43 @@ let private lifetimes =
                   if file.Text.Contains(nameof System.ObjectDisposedException) then
                       $"{file.Path}: end the work before its parts are disposed; a closed table throws TableClosedException" ])
 
+let private testProjects = find "*.Tests.fsproj" (Path.Combine(repository, "tests")) |> List.map FileInfo
+
+let private testFolders =
+    testCase "the folders of tests mirror those of src" (fun () ->
+        let others = [ "."; "Support"; "Docs"; "Packaging"; "Fuzzing"; "Toxiproxy" ]
+        let isInSrc (folder: string) = Directory.Exists(Path.Combine(repository, "src", folder))
+        Expect.isNonEmpty testProjects "test projects"
+
+        expectNone
+            [ for project in testProjects do
+                  let directory, subject = nonNull project.DirectoryName, project.Name.Replace(".Tests.fsproj", "")
+
+                  for file in find "*.fs" directory do
+                      let folder = Path.GetRelativePath(directory, nonNull (Path.GetDirectoryName file))
+
+                      if not (List.contains folder others || isInSrc $"{subject}/{folder}" || isInSrc $"Regatta.{folder}") then
+                          $"{relative file}: src has neither {subject}/{folder} nor Regatta.{folder}" ])
+
+/// CI compiles all files. An F# file can use only those before it, so this rule is enough to keep the smaller build working.
+let private quickBuild =
+    testCase "no file that `dotnet test` compiles can use one that it leaves out" (fun () ->
+        let modules = captures @"Compile Include=""(?:[^""]*/)?(\w+)\.fs"""
+
+        let split =
+            [ for project in testProjects do
+                  for rest in captures @"(?s)QuickTierOnly(.*)" (File.ReadAllText project.FullName) ->
+                      project, rest.Split("</ItemGroup>", 2) ]
+
+        Expect.isNonEmpty split "projects that leave files out"
+
+        for project, groups in split do
+            Expect.equal (modules groups[1]) [ "Program" ] $"the last files of {project.Name}"
+            let compiled = modules (File.ReadAllText(project.FullName).Replace(groups[0], ""))
+            let program = File.ReadAllText(Path.Combine(nonNull project.DirectoryName, "Program.fs"))
+            let used = captures @"(\w+)\.(?:tests|all)\b" (program.Split("#else")[0])
+            expectNone [ for name in List.except compiled used -> $"{project.Name}: list {name} in slowTests" ])
+
 let private cycleFinder =
     testCase "the search for cycles finds a cycle of three namespaces, and nothing beside it" (fun () ->
         let uses (from, target) = { From = from; User = from; To = target; Used = target }
@@ -160,4 +197,6 @@ let all =
              nativeCalls
              systems
              errorTexts
-             lifetimes ])
+             lifetimes
+             testFolders
+             quickBuild ])

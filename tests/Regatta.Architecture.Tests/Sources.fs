@@ -62,6 +62,9 @@ let private project (file: string) =
 
 let projects = List.map project (find "*.csproj" repository)
 
+/// A Debug build of the solution leaves out the benchmarks.
+let isBuilt (project: Project) = project.Name <> "Regatta.Benchmarks" || outputFolder.Contains "Release"
+
 /// `max_line_length` of the section [*.cs] in .editorconfig.
 let maxLineLength () =
     File.ReadAllText(Path.Combine(repository, ".editorconfig"))

@@ -1,18 +1,35 @@
-module Regatta.Chaos.Tests.Program
+module Program
 
 open Expecto
 open Regatta.Testing
+open Regatta.Chaos.Tests
+
+let private tests =
+    [ SimulatorTests.tests
+      ReportTests.tests
+      FaultTests.tests
+      CheckTests.tests
+      OperatorTests.tests
+      ReleaseTests.tests
+      PlantedBugTests.tests
+      testList
+          "Toxiproxy"
+          [ Toxiproxy.RoutingTests.tests
+            Toxiproxy.ProxyApiTests.tests
+            Toxiproxy.ProxyUpdateTests.tests
+            Toxiproxy.PopulateTests.tests
+            Toxiproxy.ToxicApiTests.tests
+            Toxiproxy.AttributeTests.tests
+            Toxiproxy.ClientTests.tests
+            Toxiproxy.PlainTests.tests
+            Toxiproxy.DelayTests.tests
+            Toxiproxy.BandwidthTests.tests
+            Toxiproxy.LossTests.tests
+            Toxiproxy.SlicerTests.tests
+            Toxiproxy.ToxicityTests.tests
+            Toxiproxy.ChangeTests.tests
+            Toxiproxy.ChainTests.tests
+            Toxiproxy.DisposalTests.tests ] ]
 
 [<EntryPoint>]
-let main argv =
-    TestEntry.run
-        (testList
-            "Chaos"
-            [ Regatta.Chaos.Tests.SimulatorTests.tests
-              Regatta.Chaos.Tests.ReportTests.tests
-              Regatta.Chaos.Tests.FaultTests.tests
-              Regatta.Chaos.Tests.CheckTests.tests
-              Regatta.Chaos.Tests.OperatorTests.tests
-              Regatta.Chaos.Tests.ReleaseTests.tests
-              Regatta.Chaos.Tests.PlantedBugTests.tests ])
-        argv
+let main argv = TestEntry.run (testList "Chaos" tests) argv

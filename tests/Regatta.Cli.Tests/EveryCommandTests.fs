@@ -87,7 +87,7 @@ let private steps =
       "lease list", LeaderSite, ""
       "lease revoke", LeaderSite, "{lease}"
       "lock", LeaderSite, "door"
-      // The etcd port of the table `default` stands in for an etcd; Regatta.Etcd.Tests imports a real one.
+      // The etcd port of the table `default` stands in for an etcd; Regatta.EndToEnd.Tests imports a real one.
       "migrate start", LeaderSite, "import-{format} --from {etcd} --history 0 --once"
       "migrate finish", LeaderSite, "import-{format} --from {etcd}"
       "migrate finish", LeaderSite, "import-{format} --from {etcd} --dry-run"

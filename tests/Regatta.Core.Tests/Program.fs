@@ -24,6 +24,8 @@ let main argv =
               HashTests.tests
               ViewComparisonTests.tests
               EpochTests.tests
+              TimeLimitTests.tests
+              AsyncDisposalTests.tests
               OverlayTests.tests
               ReplicatedTests.tests
               EtcdTests.model

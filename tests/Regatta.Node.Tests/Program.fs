@@ -1,63 +1,64 @@
+/// Nodes in this process, called at their ports. A test may reach into a node, or fake its peers.
 module Program
 
 open Expecto
-open Regatta.Node.Tests
 open Regatta.Testing
+open Regatta.Node.Tests
+
+let private tests =
+    [ OptionTests.tests
+      ReferenceDocsTests.tests
+      testSequencedGroup "shared nodes" CallCatalogueTests.tests
+      KvTests.tests
+      TablesTests.tests
+      FailedBreakTests.tests
+      testSequenced MetricsTests.tests
+      ReadSchedulerTests.tests
+      HostileInputTests.tests
+      MessageMemoryTests.tests
+      LoadMemoryTests.tests
+      ReplyMemoryTests.tests
+      HealthTests.tests
+      EncodingTests.tests
+      ShortPathTests.tests
+      QuietNodeTests.tests
+      ReflectionTests.tests
+      CallGuardTests.tests
+      AccessTests.tests
+      OneServerTests.tests
+      TlsTests.tests
+      RevisionSitesTests.tests
+      FollowerTests.tests
+      WatchTests.tests
+      JsonApiTests.tests
+      GossipChannelTests.tests
+      GoWireTests.tests ]
+
+// From the files that `dotnet test` does not compile.
+#if QUICK_TIER_ONLY
+let private slowTests: Test list = []
+#else
+let private slowTests =
+    [ LifecycleTests.tests
+      OverloadTests.tests
+      ConnectionTests.tests
+      SiteTests.tests
+      NodeChangeTests.tests
+      TableHashTests.tests
+      ReplicationTests.tests
+      ReplicationHistoryTests.tests
+      FollowerStateTests.tests
+      WriteOutcomeTests.tests
+      SessionTests.tests
+      WatchEndTests.tests
+      StalenessTests.tests
+      GoLeaderTests.tests
+      GoMoveTests.tests
+      GoFencingTests.tests ]
+#endif
 
 [<EntryPoint>]
 let main argv =
-    let all =
-        testList
-            "Regatta.Node"
-            [ OptionTests.tests
-              TableNameTests.tests
-              ReferenceDocsTests.tests
-              testSequencedGroup "shared nodes" CallCatalogueTests.tests
-              CatalogueTests.tests
-              KvTests.tests
-              TablesTests.tests
-              FailedBreakTests.tests
-              testSequenced MetricsTests.tests
-              Tier.medium LifecycleTests.tests
-              Tier.medium OverloadTests.tests
-              ReadSchedulerTests.tests
-              Tier.medium ConnectionTests.tests
-              HostileInputTests.tests
-              MessageMemoryTests.tests
-              LoadMemoryTests.tests
-              ReplyMemoryTests.tests
-              HealthTests.tests
-              EncodingTests.tests
-              ShortPathTests.tests
-              QuietNodeTests.tests
-              ReflectionTests.tests
-              CallGuardTests.tests
-              AccessTests.tests
-              OneServerTests.tests
-              IdTokenTests.tests
-              TlsTests.tests
-              Tier.medium SiteTests.tests
-              Tier.medium NodeChangeTests.tests
-              Tier.medium TableHashTests.tests
-              Tier.medium ReplicationTests.tests
-              Tier.medium ReplicationHistoryTests.tests
-              RevisionSitesTests.tests
-              MetricSamplesTests.tests
-              FollowerTests.tests
-              Tier.medium FollowerStateTests.tests
-              Tier.medium WriteOutcomeTests.tests
-              Tier.medium SessionTests.tests
-              WatchTests.tests
-              Tier.medium WatchEndTests.tests
-              FreshnessTests.tests
-              Tier.medium StalenessTests.tests
-              JsonApiTests.tests
-              HotKeysTests.tests
-              GoWireTests.tests
-              Tier.medium GoLeaderTests.tests
-              Tier.medium GoMoveTests.tests
-              Tier.medium GoFencingTests.tests ]
-
-    let code = TestEntry.run all argv
+    let code = TestEntry.run (testList "node" (tests @ List.map Tier.medium slowTests)) argv
     SharedNodes.stop().GetAwaiter().GetResult()
     code

@@ -1,8 +1,10 @@
-module Regatta.Replication.Tests.Program
+module Program
 
 open Expecto
 open Regatta.Testing
+open Regatta.Replication.Tests
+
+let private tests = [ PullTests.tests; FeedTests.tests; RelayRuleTests.tests ]
 
 [<EntryPoint>]
-let main argv =
-    TestEntry.run (testList "Replication" [ Regatta.Replication.Tests.PullTests.tests; Regatta.Replication.Tests.FeedTests.tests ]) argv
+let main argv = TestEntry.run (testList "replication" tests) argv

@@ -1,12 +1,27 @@
-/// The server's pure decisions. No test here starts a node, so mutation testing can repeat them hundreds of times.
+/// The server's parts without a node, so mutation testing can repeat these tests hundreds of times.
 module Program
 
 open Expecto
-open Regatta.Server.Tests
 open Regatta.Testing
+open Regatta.Server.Tests
+
+let private tests =
+    [ AccessTests.tests
+      SiteStateTests.tests
+      VerdictTests.tests
+      IntervalTreeTests.tests
+      WatchTests.tests
+      TableNameTests.tests
+      CatalogueTests.tests
+      IdTokenTests.tests
+      MetricSamplesTests.tests
+      FreshnessTests.tests
+      HotKeysTests.tests
+      DiagnosisTests.tests
+      ReportDeltaTests.tests
+      ReportLimitTests.tests
+      QuotaRuleTests.tests
+      RecoveryStepTests.tests ]
 
 [<EntryPoint>]
-let main argv =
-    TestEntry.run
-        (testList "server" [ AccessTests.tests; SiteStateTests.tests; VerdictTests.tests; IntervalTreeTests.tests; WatchTests.tests ])
-        argv
+let main argv = TestEntry.run (testList "server" tests) argv

@@ -1,4 +1,4 @@
-/// design.md 2, 3 and 5, G8: effects, the changelog, what a watcher sees.
+/// G8: effects, the changelog, and what a watcher sees.
 module Regatta.Spec.Tests.ChangelogTests
 
 open Expecto

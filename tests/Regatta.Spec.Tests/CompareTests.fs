@@ -1,4 +1,4 @@
-/// wire.md 1.3 and 0: the rules for compares.
+/// The rules for compares.
 module Regatta.Spec.Tests.CompareTests
 
 open Expecto

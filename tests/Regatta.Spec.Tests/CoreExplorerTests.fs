@@ -4,7 +4,6 @@ module Regatta.Spec.Tests.CoreExplorerTests
 open Expecto
 open Regatta.Raft.Core
 open Regatta.Spec
-open Regatta.Exploration
 open Regatta.Spec.Tests.Models
 
 let private models = read "RaftCore"

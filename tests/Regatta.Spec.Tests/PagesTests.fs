@@ -1,4 +1,4 @@
-/// wire.md 1.3: pages. Every way to page wrongly is refused, each for its own reason.
+/// Every way to page wrongly is refused, each for its own reason.
 module Regatta.Spec.Tests.PagesTests
 
 open Expecto

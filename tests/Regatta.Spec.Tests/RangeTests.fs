@@ -1,4 +1,4 @@
-/// wire.md 1.3 and 0: the rules for reads.
+/// The rules for reads.
 module Regatta.Spec.Tests.RangeTests
 
 open Expecto

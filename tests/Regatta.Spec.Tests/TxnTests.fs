@@ -1,4 +1,4 @@
-/// wire.md 1.3, 0 and 5: the rules for transactions.
+/// The rules for transactions.
 module Regatta.Spec.Tests.TxnTests
 
 open Expecto

@@ -1,4 +1,4 @@
-/// wire.md 1.3 and 0, design.md 2: the rules for puts, deletes and the revision.
+/// The rules for puts, deletes and the revision.
 module Regatta.Spec.Tests.WriteTests
 
 open Expecto

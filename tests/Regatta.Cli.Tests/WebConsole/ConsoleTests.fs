@@ -1,0 +1,84 @@
+/// The web console, in a real browser.
+module ConsoleTests
+
+open System
+open System.IO
+open Expecto
+open Regatta.Testing
+open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
+
+/// Installs Playwright and one more package.
+let private install directory package =
+    Machine.must "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory; "playwright-core@1.66.1"; package ]
+    |> ignore
+
+let all =
+    testList
+        "console"
+        [ testCaseTask "browses, edits and reverts keys under the access rules, shows sites and releases, and is accessible" (fun () ->
+              Machine.needsCommand "the console in a browser" "chromium"
+              Machine.needsCommand "the console in a browser" "npm"
+
+              withFleet InProcess (fun fleet ->
+                  task {
+                      let directory = Directory.CreateDirectory(fleet.Path "browser").FullName
+                      install directory "axe-core@4.14.1"
+
+                      let script = Path.Combine(directory, "console.mjs")
+                      File.Copy(Path.Combine(Build.repository, "tests/Regatta.Cli.Tests/WebConsole/console.mjs"), script)
+
+                      let uses steps (url: string) =
+                          let result = Machine.run (TimeSpan.FromMinutes 5.0) "node" ([ script; url + "/" ] @ steps)
+                          Expect.equal result.Out "done\n" $"%A{steps}: %s{result.Error}"
+
+                      let! leader = fleet.Leader(named "north")
+                      let! follower = fleet.Follower(leader, named "south")
+                      uses [ "releases"; "fleet" ] leader.Rest
+                      // Under a sub-path.
+                      use nginx = new Proxy.Nginx(follower.Rest)
+                      uses [ "browse"; "edit"; "formats"; "log"; "overview" ] nginx.Guided
+                      do! leader.Stop()
+
+                      // Meanwhile the leader site's last report grows old.
+                      let audit = Path.Combine(directory, "audit.log")
+                      let audited = [ "--audit.file"; audit; "--audit.writes"; "true" ]
+                      let! guarded = fleet.Leader(named "east" @ audited)
+                      uses [ "rules" ] guarded.Rest
+                      do! guarded.Stop()
+                      let saves = File.ReadAllLines audit |> Array.filter (fun line -> line.Contains "alice" && line.Contains "KV.Txn")
+                      Expect.equal [ for line in saves -> line.Contains "\"OK\"" ] [ true; false ] "one save and one refusal are audited"
+
+                      uses [ "alone"; "promoted" ] follower.Rest
+                      do! follower.Stop()
+
+                      // Only node 1 makes backups. Node 3 fails while it leads a table.
+                      let west = fleet.LeaderSite(3, named "west")
+                      let backups = [ "--backup.storage"; fleet.Path "backups" ]
+                      let! _ = Threading.Tasks.Task.WhenAll [| west[0].Start backups; west[1].Start(); west[2].Start() |]
+                      uses [ "healthy" ] west[0].Rest
+                      do! west[2].Stop()
+                      uses [ "degraded" ] west[0].Rest
+                  }))
+
+          testCase "people sign in with a real OpenID Connect provider, as docs/how-to/sign-in.md says" (fun () ->
+              for program in [ "chromium"; "npm"; "curl" ] do
+                  Machine.needsCommand "sign-in in a browser" program
+
+              use scratch = new Scratch()
+              install scratch.Path "oidc-provider@9.16.1"
+
+              for file in
+                  [ "tests/Regatta.Cli.Tests/WebConsole/sign-in.mjs"; "docs/how-to/sign-in.md"; "docs/examples/sign-in/provider.mjs" ] do
+                  File.Copy(Path.Combine(Build.repository, file), scratch.Sub(FileInfo(file).Name))
+
+              use eu = Ports.Take()
+              use us = Ports.Take()
+              use issuer = Ports.Take()
+              let arguments = [ scratch.Sub "sign-in.mjs"; Build.regatta; string eu.Base; string us.Base; string issuer.Base ]
+              let result = Machine.run (TimeSpan.FromMinutes 10.0) "node" arguments
+              Expect.equal result.ExitCode 0 result.Error)
+
+          testCase "the committed bundle of the editor is what its build script produces" (fun () ->
+              Machine.needsCommand "the bundle of the console's editor" "npm"
+              Machine.must (Path.Combine(Build.repository, "src/Regatta.WebConsole/editor/build")) [ "--check" ] |> ignore) ]

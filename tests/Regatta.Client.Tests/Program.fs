@@ -1,0 +1,27 @@
+module Program
+
+open Expecto
+open Regatta.Testing
+open Regatta.Testing.Nodes
+open Regatta.Client.Tests
+
+let private tests =
+    [ ClientStreamTests.all
+      ClientOutcomeTests.all
+      testSequenced ClientTelemetryTests.all
+      ClientSessionTests.all
+      PutPipelineTests.all
+      ConfigurationTests.tests
+      OptionsTests.tests
+      ServiceTests.tests
+      FakeTableTests.tests ]
+
+// From the files that `dotnet test` does not compile.
+#if QUICK_TIER_ONLY
+let private slowTests: Test list = []
+#else
+let private slowTests = [ ClientFailoverTests.all; Builds.exclusive SampleTests.tests; Builds.exclusive PackageTests.tests ]
+#endif
+
+[<EntryPoint>]
+let main argv = TestEntry.run (testList "client" (tests @ List.map Tier.medium slowTests)) argv

@@ -1,0 +1,166 @@
+/// Tests of the deadline of AppendEntries.
+module Regatta.RaftLog.Tests.AppendDeadlineTests
+
+open System
+open System.Threading
+open System.Threading.Tasks
+open DotNext.Net.Cluster
+open DotNext.Net.Cluster.Consensus.Raft
+open Expecto
+open Microsoft.Extensions.Time.Testing
+open Regatta.Transport
+open Regatta.RaftLog.Engines
+open Regatta.Raft.DotNext
+open Regatta.Testing.TaskFixtures
+open Regatta.RaftLog.Tests.Fixtures
+
+/// Member 2 of three. Nothing was heard of it since the moment that a test says.
+type private Member() =
+    let options = GroupOptions()
+    let time = FakeTimeProvider()
+    let mutable heard = time.GetTimestamp()
+    let mutable calls = 0
+    let mutable answer: (CancellationToken -> Task<ReadOnlyMemory<byte>>) = never
+
+    let peer =
+        { new IPeer with
+            member _.NodeId = 2L
+            member _.IsConnected = true
+            member _.Connection = null
+            member _.TimeSinceLastMessage = time.GetElapsedTime heard
+
+            member _.CallAsync(_, _, _, token) =
+                calls <- calls + 1
+                answer token }
+
+    let nobody = Func<GroupMember | null>(fun () -> null)
+    let context = MemberContext(Unchecked.defaultof<GroupLog>, 3, nobody, (fun () -> false), (fun () -> ()), options, time)
+    let asked = new GroupMember(7L, 2L, peer, context)
+    member _.Options = options
+    member _.Calls = calls
+    member _.IsHeard() = heard <- time.GetTimestamp()
+
+    member _.Answers() =
+        let reply = AppendReply(1L, HeartbeatResult.ReplicatedWithLeaderTerm, 0L)
+        answer <- fun _ -> Task.FromResult(ReadOnlyMemory(RaftMessages.Encode &reply))
+
+    /// Advances time in small steps, so that periodic checks run.
+    member _.Wait(duration: TimeSpan) =
+        let step = TimeSpan.FromMilliseconds 10.
+
+        for _ in 1 .. int (duration / step) do
+            time.Advance step
+
+    member _.Heartbeat(token) = (asked :> IRaftClusterMember).AppendEntriesAsync<Entry, Entry array>(1L, [||], 0L, 1L, 0L, token)
+    member member'.Heartbeat() = member'.Heartbeat CancellationToken.None
+
+    interface IDisposable with
+        member _.Dispose() = asked.Dispose()
+
+let private isNotThere (heartbeat: Task<Result<ReplicationStatus>>) =
+    task {
+        let! ended = Task.WhenAny(heartbeat, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
+        Expect.equal ended heartbeat "nobody waits for it any more"
+        Expect.throwsT<MemberUnavailableException> (fun () -> heartbeat.GetAwaiter().GetResult() |> ignore) "it counts as not there"
+    }
+
+let private moment = TimeSpan.FromMilliseconds 10.
+
+let tests =
+    testList
+        "The deadline of an AppendEntries call"
+        [ taskCase "is an election timeout for a member without any sign of life"
+          <| fun () ->
+              task {
+                  use silent = new Member()
+                  let heartbeat = silent.Heartbeat()
+                  silent.Wait(silent.Options.MaxElectionTimeout - moment)
+                  Expect.isFalse heartbeat.IsCompleted "it may be about to answer"
+                  silent.Wait moment
+                  do! isNotThere heartbeat
+              }
+
+          taskCase "is long enough for a slow disk if the member sends heartbeats"
+          <| fun () ->
+              task {
+                  use slow = new Member()
+                  let heartbeat = slow.Heartbeat()
+
+                  for _ in 1 .. int ((slow.Options.AppendTimeout - moment) / moment) do
+                      slow.IsHeard()
+                      slow.Wait moment
+
+                  Expect.isFalse heartbeat.IsCompleted "it may be about to answer"
+                  slow.Wait moment
+                  do! isNotThere heartbeat
+              }
+
+          taskCase "prevents further calls to an unresponsive member until it sends something"
+          <| fun () ->
+              task {
+                  use silent = new Member()
+                  let first = silent.Heartbeat()
+                  silent.Wait silent.Options.MaxElectionTimeout
+                  do! isNotThere first
+                  do! isNotThere (silent.Heartbeat())
+                  Expect.equal silent.Calls 1 "its rounds would only queue"
+                  silent.IsHeard()
+                  silent.Answers()
+                  let! answer = soonResult (silent.Heartbeat())
+                  Expect.equal answer.Value.Result HeartbeatResult.ReplicatedWithLeaderTerm "it is back"
+                  Expect.equal silent.Calls 2 "it was called"
+              }
+
+          taskCase "applies to each message separately, however many were sent before"
+          <| fun () ->
+              task {
+                  use alive = new Member()
+                  alive.Answers()
+
+                  for _ in 1..5 do
+                      alive.IsHeard()
+                      let! _ = soonResult (alive.Heartbeat())
+                      alive.Wait(alive.Options.MaxElectionTimeout - moment)
+
+                  use falls = new Member()
+                  falls.Answers()
+                  let! _ = soonResult (falls.Heartbeat())
+                  falls.Wait(falls.Options.MaxElectionTimeout * 3.)
+                  // Idle for long: that is no silence that this message has met with.
+                  falls.Answers()
+                  let! answer = soonResult (falls.Heartbeat())
+                  Expect.equal answer.Value.Result HeartbeatResult.ReplicatedWithLeaderTerm "it is asked"
+              }
+
+          taskCase "ends when the leader steps down"
+          <| fun () ->
+              task {
+                  use silent = new Member()
+                  use stop = new CancellationTokenSource()
+                  let heartbeat = silent.Heartbeat stop.Token
+                  stop.Cancel()
+                  let! _ = Task.WhenAny(heartbeat, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
+
+                  let cancelled =
+                      try
+                          heartbeat.GetAwaiter().GetResult() |> ignore
+                          None
+                      with :? OperationCanceledException as e ->
+                          Some e.CancellationToken
+
+                  Expect.equal cancelled (Some stop.Token) "DotNext knows it by its token"
+                  use again = new CancellationTokenSource()
+                  let next = silent.Heartbeat again.Token
+                  Expect.isFalse next.IsCompleted "the next leadership has a deadline of its own"
+                  again.Cancel()
+              }
+
+          testCase "a timer that fires just after the deadline's disposal has no effect"
+          <| fun () ->
+              let time = LateTimers()
+              let peer = Unchecked.defaultof<IPeer>
+              let deadline = new AppendDeadline(peer, GroupOptions(), time)
+              deadline.Begin(CancellationToken.None) |> ignore
+              deadline.TryEnd() |> ignore
+              deadline.Dispose()
+              time.RingAll() ]

@@ -1,0 +1,70 @@
+/// Memory that no call has reserved.
+module Regatta.Scenario.Tests.OverloadTests
+
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Google.Protobuf
+open Grpc.Core
+open Regatta.Protocol
+open Regatta.Testing
+open Regatta.Testing.Sites
+
+let private never = CancellationToken.None
+
+/// An import keeps the parts of a batch until the last one arrives.
+let private hoard (invoker: CallInvoker) =
+    task {
+        let part = V1Ext.ImportApplyRequest(Table = "default", More = true)
+        part.Changes.Add(V1Ext.ImportedKey(Kv = Mvcc.KeyValue(Value = ByteString.CopyFrom(Array.zeroCreate<byte> 100_000))))
+        let calls = List.init 30 (fun _ -> V1Ext.Import.ImportClient(invoker).Apply(patiently ()))
+
+        for call in List.concat (List.replicate 100 calls) do
+            let! _ = Task.WhenAny [ call.RequestStream.WriteAsync part ]
+            do! call.ResponseStream.MoveNext never :> Task
+    }
+
+let private small (name: string) (body: Node -> Task<unit>) =
+    testCaseTask name (fun () ->
+        task {
+            use fleet = Fleet.Real OwnProcesses
+            let! node = SmallNodeTests.startSmall (fleet.LeaderSite(1, [])) []
+            do! body node
+            Expect.isFalse (node.Log.Contains "OutOfMemory") node.Log
+        })
+
+let private shedding (node: Node) =
+    task {
+        let! watch = ExpiringTokenTests.watch node.Etcd (Metadata())
+        use channel = dial node.Ports.Clients None
+        let! status = fullStatusOf (hoard channel.Current.Invoker)
+        Expect.equal status.StatusCode StatusCode.Unavailable $"{status}"
+        do! node.Run "kv put a 1" |> succeeds
+        Expect.isFalse watch.IsCompleted "another client's watch has ended"
+    }
+
+/// Each connection would keep the 4 MB of its last request.
+let private malformed (name: string) (node: Node) =
+    task {
+        let raw = Marshallers.Create<byte array>(id, id)
+        let method = Method(MethodType.Unary, "regatta.v1.KV", name, raw, raw)
+        let headers = Metadata()
+        headers.Add("grpc-internal-encoding-request", "gzip")
+        let request = Array.zeroCreate<byte> 4_000_000
+        let channels = List.init 50 (fun _ -> dial node.Ports.Clients None)
+
+        try
+            for channel in channels do
+                use call = channel.Current.Invoker.AsyncUnaryCall(method, null, CallOptions(headers, deadlineIn patience), request)
+                let! status = fullStatusOf call.ResponseAsync
+                Expect.equal status.StatusCode StatusCode.InvalidArgument $"{status}"
+        finally
+            channels |> List.iter _.Dispose()
+    }
+
+let tests =
+    [ small "a node whose heap is nearly full closes its busiest connection" shedding
+      for name in [ "Put"; "Watch" ] do
+          small $"a request for {name} that cannot be parsed does not stay in memory" (malformed name) ]
+    |> List.map Tier.medium
+    |> testList "overload"

@@ -1,0 +1,108 @@
+/// Whole sites, operated with commands: simulated, or on real nodes.
+module Program
+
+open Expecto
+open Regatta.Testing
+open Regatta.Scenario.Tests
+
+let private tests =
+    [ RevisionTests.tests
+      RetirementTests.tests
+      SessionTests.tests
+      ArrivalTests.tests
+      ForcedPromotionTests.tests
+      BackupTests.tests
+      ClockTests.tests
+      KeyCommandTests.tests
+      StoredDataTests.tests
+      UpgradeTests.tests
+      AccessTests.tests
+      SiteRightsTests.tests
+      EdgeTrustTests.tests
+      RegistrationTests.tests
+      AuditTests.tests
+      StartTests.tests
+      StatusTests.tests
+      WatermarkTests.tests
+      TransferTests.tests
+      CompressionTests.tests
+      TableRepairTests.tests
+      SmallNodeTests.tests
+      StreamTests.tests
+      ProgressTests.tests
+      SitePinTests.tests
+      LockRightsTests.tests
+      PlacementTests.tests
+      PurgeTests.tests
+      JoinTests.all
+      JoinAttackTests.all
+      ExpiringTokenTests.tests
+      DisclosureTests.tests
+      RestoredSiteTests.tests
+      AuthorityTests.tests
+      CloneTests.tests
+      BalancerTests.tests
+      ReportTests.tests
+      BundleTests.tests
+      StandbyTests.tests
+      LogTests.tests
+      QuotaTests.tests
+      FullDiskTests.tests
+      testList
+          "releases"
+          [ Releases.StepTests.tests
+            Releases.ReaderTests.tests
+            Releases.EvidenceTests.tests
+            Releases.CheckTests.tests
+            Releases.PlanRuleTests.tests
+            Releases.GuardTests.tests
+            Releases.UntrustedPlanTests.tests
+            Releases.RightsTests.tests
+            Releases.ProgressTests.tests
+            Releases.CommandTests.tests
+            Releases.WebhookTests.tests ] ]
+
+// From the files that `dotnet test` does not compile.
+#if QUICK_TIER_ONLY
+let private slowTests: Test list = []
+#else
+let private slowTests =
+    [ FencingTests.tests
+      PromotionTests.tests
+      PlanTests.tests
+      BackupDamageTests.tests
+      NodeRemovalTests.tests
+      LastDiskTests.tests
+      WitnessTests.tests
+      Tier.long GoRegattaTests.tests
+      ReplaceTests.tests
+      ReplaceKillTests.tests
+      HttpCompressionTests.tests
+      StreamFaultTests.tests
+      RelayTests.tests
+      RelayedCallTests.tests
+      ForwardedTableTests.tests
+      DamagedFileTests.tests
+      StolenSiteTests.tests
+      HostileSiteTests.tests
+      StrangerTests.tests
+      RevokedKeyTests.tests
+      WrongClockTests.tests
+      OverloadTests.tests
+      Fuzzing.FuzzTests.tests
+      GroupContractTests.tests
+      ChannelContractTests.tests
+      testList
+          "releases"
+          [ Releases.RecoveryTests.tests
+            Releases.RestoreTests.tests
+            Releases.LaggingReaderTests.tests
+            Releases.OutageTests.tests
+            Releases.ForwardingTests.tests
+            Releases.ProofTests.tests
+            Releases.RollbackTests.tests
+            Releases.TeamTests.tests ] ]
+#endif
+
+[<EntryPoint>]
+let main argv = Sites.Drills.runWithWorker (testList "scenario" (tests @ List.map Tier.medium slowTests)) argv

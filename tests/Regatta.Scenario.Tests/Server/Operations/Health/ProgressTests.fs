@@ -1,0 +1,293 @@
+/// Guarantees G12 and G13, under faults that never end. All times are virtual.
+module Regatta.Scenario.Tests.ProgressTests
+
+open System
+open System.IO
+open System.Text
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Grpc.Core
+open Regatta.Client
+open Regatta.Scenario.Tests.Trees
+open Regatta.Protocol
+open Regatta.Testing.Sites
+
+let private passes (seconds: int) = sleep (1000. * float seconds)
+let private dropPackets (link: Link) = link.Delay(TimeSpan.FromHours 1.)
+let private endpoints (nodes: Node list) = nodes |> List.map _.Endpoint |> String.concat ","
+let private runAt (nodes: Node list) (line: string) = regatta $"{line} --timeout 5s --endpoints {endpoints nodes}"
+
+let private clientOf (nodes: Node list) =
+    newClient (ClientOptions(Endpoints = [| for node in nodes -> Endpoint("127.0.0.1", node.Ports.Clients) |]))
+
+let private leaderSite (fleet: Fleet) =
+    task {
+        let site = fleet.LeaderSite(3, named "eu")
+        do! Fleet.Start site
+        do! site[0].Run "kv put k old" |> succeeds
+        return site
+    }
+
+/// Starts a site whose nodes each reach the target by a link of their own, and returns these links.
+let private startLinked (fleet: Fleet) (site: Node list) (target: Node) =
+    task {
+        let links = [ for _ in site -> fleet.Link() ]
+        List.iter2 (fun (node: Node) link -> node.Launch(by link target)) site links
+
+        for node in site do
+            do! node.Ready()
+
+        return links
+    }
+
+let private expectReady (expected: bool list) (nodes: Node list) =
+    task {
+        let! ready = Task.WhenAll [| for node in nodes -> node.IsReady() |]
+        Expect.sequenceEqual ready expected "which nodes are ready"
+    }
+
+/// `status` reports the problem at each of the nodes, and advises nothing destructive.
+let private expectProblem (pattern: string) (nodes: Node list) =
+    task {
+        for node in nodes do
+            let! status = node.Run "status"
+            Expect.isMatch status.Output $"(?s)^Unhealthy.*{pattern}" "the status"
+            Expect.isNotMatch status.Output "--force|site recover|table adopt" "the advice"
+    }
+
+let private expectValue (expected: string) (nodes: Node list) =
+    task {
+        let! value = runAt nodes "kv get k" |> output
+        Expect.equal value expected "the value"
+    }
+
+/// Runs `kv watch` during the steps, and returns the values and the warnings that it printed.
+let private watchingWith (options: string list) (nodes: Node list) (steps: unit -> Task<unit>) =
+    task {
+        use printed = new MemoryStream()
+        use warnings = new Printed()
+        use interrupt = new CancellationTokenSource()
+
+        let watch =
+            start
+                ([ "kv"; "watch"; "k"; "--from-revision"; "1"; "--endpoints"; endpoints nodes ] @ options)
+                printed
+                warnings
+                interrupt.Token
+
+        do! until "the watch has begun" (fun () -> Task.FromResult(printed.Length > 0L || watch.IsCompleted))
+        do! steps ()
+        do! interrupt.CancelAsync()
+        let! code = watch
+        Expect.equal code 0 (string warnings)
+        let lines = Encoding.UTF8.GetString(printed.ToArray()).TrimEnd().Split '\n'
+        return [ for line in lines -> line.TrimEnd().Split('\t')[3] ], string warnings
+    }
+
+let private watching = watchingWith []
+
+let private faults: (string * (Node -> unit)) list =
+    [ "is cut off from its peers", _.Isolate()
+      "has a hung disk", _.HangDisk(true)
+      "has hung table files", _.HangTables()
+      "is paused", _.Freeze() ]
+
+/// Writes at a healthy node. A disk that hangs shows only now, so the first write can fail.
+let private writeNew (node: Node) =
+    task {
+        do! eventually "the majority takes a write" (fun put -> put.Code = 0) (fun () -> node.Run "kv put other 1")
+        do! node.Run "kv put k new" |> succeeds
+    }
+
+let private failovers =
+    [ for name, inject in faults do
+          for broken in 0..2 do
+              onlySimulated $"a follower site goes on if node {broken + 1} of the leader site {name}" (fun fleet ->
+                  task {
+                      let! eu = leaderSite fleet
+                      let! us = below fleet "us" eu []
+                      inject eu[broken]
+                      do! Task.WhenAll(writeNew eu[(broken + 1) % 3], passes 15)
+                      do! expectValue "new" [ us ]
+                      do! runAt [ us ] "kv put k forwarded" |> succeeds
+                  })
+
+          onlySimulated $"watches and new commands go on if their first endpoint {name}" (fun fleet ->
+              task {
+                  let! eu = leaderSite fleet
+
+                  let! values, _ =
+                      watching eu (fun () ->
+                          inject eu[0]
+                          task { do! Task.WhenAll(writeNew eu[1], passes 15) })
+
+                  Expect.equal values [ "old"; "new" ] "each change once"
+                  do! expectValue "new" eu
+                  let! listed = runAt eu "kv get --prefix k" |> output
+                  Expect.stringContains listed "new" "the listing"
+                  do! runAll (runAt eu) [ "kv put k 1"; "kv get k --consistency site"; "table create more"; "lease list" ]
+              })
+
+          onlySimulated $"commands find a new table and a new token if their first endpoint {name}" (fun fleet ->
+              task {
+                  let! eu = leaderSite fleet
+                  let! root = eu[0].Run "access token create root" |> output
+                  let asRoot (nodes: Node list) (line: string) = runAt nodes $"{line} --token {root.Trim()}"
+                  do! asRoot eu "access grant root * admin" |> succeeds
+                  inject eu[0]
+
+                  do!
+                      eventually "the majority changes a rule" (fun run -> run.Code = 0) (fun () ->
+                          asRoot eu.Tail "access grant app * admin")
+
+                  do! passes 15
+                  do! runAll (asRoot eu.Tail) [ "table create new"; "kv put -t new k 1" ]
+                  let! app = asRoot eu.Tail "access token create app" |> output
+                  do! runAll (asRoot eu) [ "kv get -t new k"; "kv get -t new --prefix k" ]
+                  do! runAt eu $"kv put k 2 --token {app.Trim()}" |> succeeds
+                  let! values, _ = watchingWith [ "-t"; "new"; "--token"; root.Trim() ] eu (fun () -> Task.FromResult())
+                  Expect.equal values [ "1" ] "the watch"
+              })
+
+          onlySimulated $"a site is promoted if the command's first endpoint {name}" (fun fleet ->
+              task {
+                  let! eu = fleet.Leader(named "eu")
+                  let us = fleet.FollowerSite([ eu ], 3, named "us")
+                  do! Fleet.Start us
+                  inject us[0]
+                  do! eu.Run "table create more" |> succeeds
+                  do! passes 15
+                  do! runAll (runAt us) [ "site promote --yes"; "kv put k 1" ]
+              })
+
+          onlySimulated $"a client that waits for a lock gets it if its node {name}" (fun fleet ->
+              task {
+                  let! eu = leaderSite fleet
+                  use holder = clientOf eu.Tail
+                  use waiter = clientOf eu
+                  let! held = holder.Leases.LockAsync("default", bytes "job", 600L, CancellationToken.None)
+                  let waiting = waiter.Leases.LockAsync("default", bytes "job", 600L, CancellationToken.None)
+                  do! passes 1
+                  inject eu[0]
+                  let limit = passes 15
+                  do! writeNew eu[1]
+                  do! held.DisposeAsync()
+                  do! limit
+                  Expect.isTrue waiting.IsCompletedSuccessfully "the waiter has the lock"
+                  let! next = waiting
+                  do! next.DisposeAsync()
+              }) ]
+
+let private staleSite =
+    onlySimulated "a client leaves a site that is cut off only for a better one, and warns otherwise" (fun fleet ->
+        task {
+            let! eu = fleet.Leader()
+            do! eu.Run "kv put k old" |> succeeds
+            let! us = fleet.Follower eu
+            let! dead = fleet.Follower eu
+            do! eu.Run "status --wait 60s" |> succeeds
+            dead.Freeze()
+            dropPackets eu.Link
+            do! writeNew eu
+            let! values, warnings = watching [ us; dead ] (fun () -> task { do! passes 40 })
+            Expect.equal values [ "old" ] "without a better endpoint"
+            Expect.stringContains warnings "s stale" "the warning"
+            do! expectValue "old" [ us; dead ]
+
+            let! values, _ = watching [ us; dead; eu ] (fun () -> task { do! passes 15 })
+            Expect.equal values [ "old"; "new" ] "with a better endpoint"
+            do! expectValue "new" [ us; dead; eu ]
+            do! runAt [ us; eu ] "kv put k 1" |> succeeds
+
+            do! us.Stop()
+            do! us.Start()
+            let! _, warnings = watching [ us ] (fun () -> task { do! passes 30 })
+            Expect.stringContains warnings "unknown staleness" "the warning after a restart"
+            do! expectValue "1" [ us; eu ]
+        })
+
+let private hungDisk =
+    onlySimulated "a node whose disk hangs is named, is not ready, and ends etcd watches that require a leader" (fun fleet ->
+        task {
+            let! eu = leaderSite fleet
+            let headers = Metadata()
+            headers.Add("hasleader", "true")
+            use watch = Etcd.Watch.WatchClient(eu[0].Etcd).Watch(headers, deadlineIn patience)
+            eu[0].HangDisk true
+            do! Task.WhenAll(writeNew eu[1], passes 30)
+            do! expectReady [ false; true; true ] eu
+            do! expectProblem "node 1: the disk has stalled" eu
+            do! expectStatus StatusCode.Unavailable "the watch" (watch.ResponseStream.MoveNext CancellationToken.None)
+            eu[0].HangDisk false
+            do! eu[0].Run "status --wait 15s" |> succeeds
+            do! expectReady [ true; true; true ] eu
+        })
+
+let private lastNode =
+    onlySimulated "a site's only node stays ready and serves reads while its disk hangs" (fun fleet ->
+        task {
+            let! eu = fleet.Leader()
+            do! eu.Run "kv put k old" |> succeeds
+            eu.HangDisk true
+            do! Task.WhenAll(runAt [ eu ] "kv put k new", passes 30)
+            do! expectReady [ true ] [ eu ]
+            do! expectProblem "node 1: the disk has stalled" [ eu ]
+            do! expectValue "old" [ eu ]
+            eu.HangDisk false
+        })
+
+let private lostLink =
+    [ for broken in 0..2 ->
+          onlySimulated $"node {broken + 1} of a relay is named and bypassed if it alone has lost its link" (fun fleet ->
+              task {
+                  let! eu = fleet.Leader(named "eu")
+                  let us = fleet.FollowerSite([ eu ], 3, named "us")
+                  let! links = startLinked fleet us eu
+                  let! shop = below fleet "shop" us (blindTo [ eu ])
+                  dropPackets links[broken]
+                  do! passes 15
+                  do! runAt (us[broken] :: List.removeAt broken us) "kv put k 1" |> succeeds
+                  do! runAt [ shop ] "kv put k 2" |> succeeds
+                  do! passes 15
+                  do! expectReady [ for index in 0..2 -> index <> broken ] us
+                  do! expectProblem $"us: node {broken + 1}: cut off" (eu :: us)
+              }) ]
+
+let private cutOffSite =
+    onlySimulated "a follower site that is cut off as a whole stays ready throughout" (fun fleet ->
+        task {
+            let! eu = fleet.Leader()
+            let us = fleet.FollowerSite([ eu ], 3, [])
+            do! Fleet.Start us
+
+            for delay in [ TimeSpan.FromHours 1.; TimeSpan.Zero ] do
+                eu.Link.Delay delay
+
+                for _ in 1..40 do
+                    do! passes 1
+                    do! expectReady [ true; true; true ] us
+        })
+
+let private lostWitnesses =
+    onlySimulated "a node that alone has lost the witnesses hands over its tables, and is bypassed" (fun fleet ->
+        task {
+            let eu = fleet.LeaderSite(3, named "eu")
+            let others = [ for name in [ "us"; "asia" ] -> fleet.FollowerSite(eu, 1, named name).Head ]
+            let links = [ for _ in others -> fleet.Link() ]
+            eu[0].Launch [ "--replication.connect-to"; List.map2 by links others |> List.map List.last |> String.concat "," ]
+            do! Fleet.Start(eu.Tail @ others)
+            do! says "will be" eu[0].Run "site witnesses eu,us,asia --dry-run"
+            do! runAll eu[0].Run [ "site witnesses eu,us,asia --yes"; "table move-leader default --to 1" ]
+            links |> List.iter dropPackets
+            do! passes 15
+            do! runAt eu "kv put k 1" |> succeeds
+            do! runAt others "kv put k 2" |> succeeds
+            do! passes 15
+            do! expectReady [ false; true; true ] eu
+            do! expectProblem "eu: node 1: cut off" eu
+            let! status = eu[1].Run "status"
+            Expect.isNotMatch status.Output "is stale|lagging" "the watermarks are renewed"
+        })
+
+let tests = testList "progress" (failovers @ lostLink @ [ staleSite; hungDisk; lastNode; cutOffSite; lostWitnesses ])

@@ -1,0 +1,237 @@
+/// Situations in which no evidence must not count as a pass, and no wait may last for ever.
+module Regatta.Scenario.Tests.Releases.ProofTests
+
+open System
+open System.Threading.Tasks
+open Expecto
+open Regatta.Protocol
+open Regatta.Protocol.V1Ext
+open Regatta.Scenario.Tests.Releases.Canary
+open Regatta.Testing
+open Regatta.Testing.Sites
+
+/// A watcher is lost after seven seconds.
+let private baking = "rings: [{ name: canary, sites: [lab], bake: 28s }, { name: world }]"
+
+let private retry =
+    simulated "a change that killed the only reader is refused again, gets stuck if insisted on, and its revert is green" (fun fleet ->
+        task {
+            let! node = labWith fleet baking
+            let! reader = watcher node ""
+            let commit = [ "pay", "3OO"; "added", "1" ]
+            let first = job fleet node commit
+            do! node.Gets("default@canary", "added=1 pay=3OO")
+            reader.Dispose()
+            do! first |> exits 1 "1 of 1 readers of a changed key were lost"
+            do! job fleet node commit |> exits 6 @"(?s)failed before.*--insist.*were lost"
+            do! node.Run "release start default --dry-run" |> exits 1 "failed before"
+
+            do! init fleet node "rings: [{ name: canary, sites: [lab], deadline: 3s }, { name: world }]"
+            do! succeeds (node.Run "release start default --insist --yes")
+            do! node.Run "release status default --watch" |> exits 8 "(?s)is stuck.*release promote.*release abort"
+            do! node |> statusSays "unknown +readers that have the change: 0"
+            do! prints "stuck" node "release log default"
+            do! prints "missed its deadline" node "status"
+            do! job fleet node [ "pay", "100" ] |> exits 1 "still in progress"
+            do! node.Has("default@world", "pay=100")
+
+            do! node.Abort()
+            do! node.Draft("pay", "300")
+            do! node.Run "release start default --dry-run" |> exits 0 "warning: the same change to 'added' has failed before"
+            do! job fleet node [ "pay", "100" ] |> exits 0 "nothing to release"
+            do! node.Has("default@draft", "pay=100")
+            do! succeeds (node.Run "release status default --watch")
+        })
+
+let private diluted =
+    simulated "readers of another changed key do not outvote those that crash, and start names keys that nobody reads" (fun fleet ->
+        task {
+            let! node = labWith fleet baking
+            let! pay = watcher node "pay"
+            let! web = Task.WhenAll(Array.init 9 (fun _ -> watcher node "web"))
+
+            for key in [ "pay"; "unread"; "web" ] do
+                do! node.Draft(key, "1")
+
+            do! prints @"watches or polls 'unread'\s" node "release start default --dry-run"
+            do! node.StartRelease()
+            pay.Dispose()
+            do! node |> EvidenceTests.abortedFor "1 of 1 readers"
+            web |> Array.iter _.Dispose()
+        })
+
+let private poller =
+    simulated "a poller is proof, and holds the release if it stops" (fun fleet ->
+        task {
+            let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]"
+
+            use polling =
+                background (fun stop ->
+                    task {
+                        while not stop.IsCancellationRequested do
+                            let! _ = http.GetStringAsync $"http://127.0.0.1:{node.Ports.Rest}/v1/kv/default/pay"
+                            do! sleep 500.
+                    })
+
+            do! node.Release("pay", "200")
+            do! node.Gets("default@world", "pay=200")
+            do! node.Promote()
+            do! node.Release("pay", "300")
+            do! node.Gets("default@world", "pay=300")
+            do! polling.DisposeAsync()
+            do! node |> statusSays "is held in ring world.*1 of 1 readers of a changed key are missing"
+        })
+
+let private limited =
+    simulated "a read with a limit counts only for the keys that it returned, in any order and in a transaction" (fun fleet ->
+        task {
+            let! node = labWith fleet baking
+            do! node.Release("zone", "1")
+            do! node.Complete()
+            let kv = Etcd.KV.KVClient node.Etcd
+            let descending = Etcd.RangeRequest.Types.SortOrder.Descend
+            let last = Etcd.RangeRequest(Key = bytes "a", RangeEnd = bytes "zz", Limit = 1L, SortOrder = descending)
+            let txn = Etcd.TxnRequest()
+            txn.Success.Add(Etcd.RequestOp(RequestRange = last))
+
+            for _ in 1..10 do
+                let! _ = kv.RangeAsync(last, patiently ())
+                let! _ = kv.TxnAsync(txn, patiently ())
+                do! sleep 500.
+
+            for key in [ "pay"; "zone" ] do
+                do! node.Draft(key, "2")
+
+            do! prints @"watches or polls 'pay'\s" node "release start default --dry-run"
+        })
+
+let private denied =
+    drill "an application that may not reject is no proof, and its rejection counts once it has the right" (fun fleet ->
+        task {
+            Needs.unix "regatta sync"
+            let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world }]"
+            let! token = tokens node [ "shop", "read" ]
+            let root = token["root"]
+            let run line = succeeds (node.Run $"{line} {root}")
+            use _shop = sync fleet node "grep -Eqx '[0-9]+' app/pay" [ token["shop"] ]
+            do! run "kv put -t default@draft pay 200"
+            do! run "release start default --yes"
+            do! prints "unknown[^\n]*1 not counted for lack of the right `reject`" node $"release status default {root}"
+            do! run "release abort default"
+            do! run "kv put -t default@draft pay 3OO"
+            do! run "release start default --yes"
+            do! prints "unknown[^\n]*tried to reject, but lacks the right" node $"release status default {root}"
+            do! run "access grant shop default read,reject"
+            do! prints "was aborted in ring canary.*1 rejected" node $"release status default {root}"
+        })
+
+let private durable =
+    simulated "a site that is cut off acknowledges no rejection, and an acknowledged one survives its node" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "hq")
+            let! lab = fleet.Follower(leader, named "lab")
+            let plan = twoRings ()
+            plan.Thresholds <- ReleaseThresholds(MaxRejections = 1u)
+            do! leader.Init plan
+            do! leader.Release("pay", "bad")
+            do! lab.Gets("default", "pay=bad")
+            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+
+            let reject name (limit: TimeSpan) : Task =
+                let answer = AcknowledgeRequest(Table = "default", Application = name, Rejected = true, Reason = "no")
+                answer.Revision <- int64 read.Header.Revision
+                lab.Releases.AcknowledgeAsync(answer, deadline = deadlineIn limit).ResponseAsync
+
+            leader.Link.Close()
+            do! refused "" (reject "first" (TimeSpan.FromSeconds 2.))
+            leader.Reconnect()
+            do! reject "first" patience
+            do! Task.WhenAll(lab.Stop(), leader.Stop()) :> Task
+            do! leader.Start()
+            do! lab.Start()
+            do! lab.Gets("default", "pay=bad")
+            do! reject "second" patience
+            do! leader |> EvidenceTests.abortedFor "2 rejected (first: no)"
+        })
+
+let private afterBreaks =
+    simulated "a rejection counts after two history breaks, although the changelog has lost its revision" (fun fleet ->
+        task {
+            let short = [ "--changelog.max-count"; "1" ]
+            let! leader = fleet.Leader(named "hq" @ short)
+            let! lab = fleet.Follower(leader, named "lab" @ short)
+            do! leader.Init(twoRings ())
+            do! leader.Release("pay", "bad")
+            do! lab.Gets("default", "pay=bad")
+            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+
+            for next in [ lab; leader; lab ] do
+                do! untilPrints "Healthy" (fun () -> next.Run "status")
+                do! next.Run "site promote --force --yes" |> succeeds
+
+            do! lab |> statusSays "interrupted"
+            do! sleep 10_000.
+            do! lab.Resume()
+            let answer = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
+            answer.Revision <- int64 read.Header.Revision
+            let! _ = lab.Releases.AcknowledgeAsync(answer, patiently ())
+            do! lab |> EvidenceTests.abortedFor "1 rejected (shop: no)"
+        })
+
+let private whileInterrupted =
+    simulated "an interrupted release is rejected, and taken back" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "hq")
+            let! lab = fleet.Follower(leader, named "lab")
+            do! leader.Init(twoRings ())
+            do! leader.Release("pay", "bad")
+            do! lab.Gets("default", "pay=bad")
+            do! untilPrints "Healthy" (fun () -> lab.Run "status")
+            do! lab.Run "site promote" |> succeeds
+            do! lab |> statusSays "interrupted"
+            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+            let answer = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
+            answer.Revision <- int64 read.Header.Revision
+            let! _ = lab.Releases.AcknowledgeAsync(answer, patiently ())
+            do! lab |> statusSays "1 rejected"
+            do! lab.Gets("default@canary", "")
+        })
+
+let private deadCheck =
+    simulated "a check of an earlier ring that cannot be reached holds the release, and the status shows it" (fun fleet ->
+        task {
+            let! node = fleet.Leader(named "lab")
+            // The console's page stands for the service's health check.
+            let service = fleet.Link()
+            service.LeadTo(Some node.Ports.Rest)
+            let rings = "rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]"
+            do! init fleet node $"{rings}\nchecks: [{{ http: '{service.Address}/readyz' }}]"
+            do! node.Release("pay", "200")
+            do! node |> statusSays "is baking in ring world"
+            service.Close()
+            do! node |> statusSays "waiting for evidence.*check +canary +unknown[^\n]*cannot be reached"
+        })
+
+let private siteDown =
+    simulated "a site that was down before the start is not waited for, and a later scale-down only holds the release" (fun fleet ->
+        task {
+            let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world, approve: true }]"
+            let! edge = fleet.Follower(node, named "edge")
+            do! node |> statusSays "edge"
+            do! edge.Stop()
+            let! reader = watcher node ""
+            do! node.Draft("pay", "200")
+            do! prints "skips these silent sites[^\n]*edge" node "release start default --dry-run"
+            do! node.StartRelease()
+            do! node |> statusSays "needs approval"
+            reader.Dispose()
+            do! node |> statusSays "is held.*release resume"
+            do! node.Run "release approve default" |> exits 0 "is held"
+            do! node.Resume()
+            do! node |> statusSays "default is complete"
+            do! node.Has("default@world", "pay=200")
+        })
+
+let tests =
+    testList "proof" [ retry; diluted; poller; denied; durable; afterBreaks; whileInterrupted; deadCheck; siteDown; limited ]
+    |> Tier.medium

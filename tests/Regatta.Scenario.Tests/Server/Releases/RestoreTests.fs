@@ -1,0 +1,152 @@
+/// No restore turns staging off, replaces a plan or undoes a hotfix, unless the operator runs `release remove` first.
+module Regatta.Scenario.Tests.Releases.RestoreTests
+
+open System
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Grpc.Core
+open Regatta.Cli.Running
+open Regatta.Client
+open Regatta.Protocol
+open Regatta.Scenario.Tests.Releases.StepTests
+open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
+
+let private turnsOff = "would turn off its staged releases"
+
+let private run (node: Node) = runAll node.Run
+
+/// Expects that a restore and its dry run fail without a change.
+let private refuses (node: Node) (text: string) (arguments: string) =
+    task {
+        for flag in [ "--dry-run"; "--yes" ] do
+            let! outcome = node.Run $"backup restore {arguments} --replace {flag}"
+            Expect.equal outcome.Code ExitCode.Failed outcome.Errors
+            Expect.stringContains outcome.Errors text flag
+    }
+
+let private isStaged (node: Node) = refused "uses staged releases" (node.Put("a", "direct"))
+
+let private beforeInit =
+    simulated "a backup from before init changes no table, and both ways in the error work" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let! node = fleet.Leader(named "lab")
+            do! run node [ "table create app"; "kv put a 0"; $"backup create {place}"; "kv put a 1"; "kv put b 1 -t app" ]
+            do! node.Init(twoRings ())
+            do! refuses node turnsOff place
+            do! refuses node turnsOff $"{place} --tables default"
+            do! refuses node turnsOff $"{place} --tables app --as default"
+            do! node.Has("app", "b=1")
+            do! isStaged node
+
+            do! run node [ $"backup restore {place} --tables default --as old" ]
+            let! revert = node.Run "table revert default --like old --yes"
+            Expect.stringContains revert.Errors "uses staged releases" "a revert of the table itself"
+            do! run node [ "table revert default@draft --like old --yes"; "release start default --yes" ]
+            do! rings node "a=0" "a=1"
+
+            do! node.Abort()
+            do! run node [ "release remove default --discard-draft --yes"; $"backup restore {place} --replace --yes"; "kv put b 2" ]
+            do! node.Has("default", "a=0 b=2")
+        })
+
+let private restoreAsGoRegatta (node: Node) : Task =
+    task {
+        let client = Maintenance.Maintenance.MaintenanceClient node.V1
+        use backup = client.Backup(Maintenance.BackupRequest(Table = bytes "default"), patiently ())
+        use restore = client.Restore(patiently ())
+        do! restore.RequestStream.WriteAsync(Maintenance.RestoreMessage(Info = Maintenance.RestoreInfo(Table = bytes "default")))
+
+        while! backup.ResponseStream.MoveNext() do
+            do! restore.RequestStream.WriteAsync(Maintenance.RestoreMessage(Chunk = backup.ResponseStream.Current))
+
+        do! restore.RequestStream.CompleteAsync()
+        return! restore.ResponseAsync
+    }
+
+let private otherSources =
+    simulated "a draft, a ring, another staged table and a backup of Go Regatta cannot replace a staged table" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let! node = staged fleet
+            do! run node [ "table create other" ]
+            let! _ = node.Releases.InitAsync(V1Ext.InitReleasesRequest(Table = "other", Plan = twoRings ()), patiently ())
+
+            for table in [ "default@draft"; "default@canary"; "other" ] do
+                do! run node [ $"backup create {place} --tables {table}" ]
+                do! refuses node turnsOff $"{place} --tables {table} --as default"
+
+            do! refused turnsOff (restoreAsGoRegatta node)
+            do! isStaged node
+        })
+
+let private olderDecision =
+    simulated "a backup of a staged table is refused if it lacks a hotfix or has another plan" (fun fleet ->
+        task {
+            let place = fleet.Path "backups"
+            let! node = staged fleet
+            do! node.Hotfix("kill/x", "on")
+            do! node.Hotfix("kill/y", "off")
+            do! run node [ $"backup create {place}" ]
+            do! node.Release("a", "2")
+            do! run node [ $"backup restore {place} --replace --dry-run" ]
+            do! node.Abort()
+
+            do! node.Hotfix("kill/y", "on")
+            do! refuses node "would undo the hotfix of 'kill/y';" place
+            do! node.Init(planOf [ "canary", [ "lab"; "edge" ]; "world", [] ])
+            do! refuses node "would replace its release plan and undo" place
+            do! node.Has("default", "a=1 kill/x=on kill/y=on")
+
+            do! run node [ "release remove default --discard-draft --yes"; $"backup restore {place} --replace --yes" ]
+            do! node.Gets("default", "a=1 kill/x=on kill/y=off")
+            do! isStaged node
+        })
+
+/// Restores a copy of the table, and takes a step when the node asks for the first file. Returns the restore's error.
+let private interrupted (node: Node) (step: unit -> Task) =
+    task {
+        use client = newClient (Patient.options $"127.0.0.1:{node.Ports.Clients}")
+        use! copy = client.Backups.CopyAsync("default", CancellationToken.None)
+        let once = lazy (step ())
+
+        let read part token =
+            task {
+                do! once.Value
+                return! copy.ReadAsync(part, token)
+            }
+
+        try
+            let table = V1Ext.RestoreTable(Name = "default", Replace = true, Files = copy.Files)
+            let! _ = client.Backups.RestoreAsync(table, Func<_, _, _> read, CancellationToken.None)
+            return "none"
+        with :? RegattaException as e ->
+            return e.Message
+    }
+
+let private races =
+    simulated "a restore fails if the table is staged or hotfixed while it runs" (fun fleet ->
+        task {
+            let! node = fleet.Leader(named "lab")
+            let! _ = node.Put("a", "1")
+            // The node copies the draft only after the restore has ended.
+            let init = lazy (node.Init(twoRings ()))
+
+            let hasPlan () =
+                task {
+                    let! put = node.Run "kv put a 1"
+                    return init.Value.IsCompleted || put.Errors.Contains "uses staged releases"
+                }
+
+            let! error = interrupted node (fun () -> until "the plan is committed" hasPlan)
+            Expect.stringContains error turnsOff "during init"
+            do! init.Value
+
+            let! error = interrupted node (fun () -> node.Hotfix("kill/x", "on"))
+            Expect.stringContains error "cancelled by a concurrent operation" "during a hotfix"
+            do! node.Has("default", "a=1 kill/x=on")
+        })
+
+let tests = testList "restore onto a staged table" [ beforeInit; otherSources; olderDecision; races ]

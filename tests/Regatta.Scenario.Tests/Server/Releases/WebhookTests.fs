@@ -1,0 +1,193 @@
+/// The webhook of a plan: its format, its secret, and its deliveries.
+module Regatta.Scenario.Tests.Releases.WebhookTests
+
+open System
+open System.Collections.Concurrent
+open System.IO
+open System.Net
+open System.Text.Json
+open System.Threading.Tasks
+open Expecto
+open Regatta.Protocol.Peer
+open Regatta.Protocol.V1Ext
+open Regatta.Scenario.Tests.Releases.EvidenceTests
+open Regatta.Server.Releases.Steps
+open Regatta.Server.Releases.Webhooks
+open Regatta.Testing
+open Regatta.Testing.Sites
+
+/// From the published example of Standard Webhooks.
+let private secret = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+
+let private sign (id: string) (timestamp: int64) (body: string) =
+    WebhookMessage(id, body).Sign([ Convert.FromBase64String secret ], timestamp)
+
+let private planWith (url: string) = ReleasePlan(twoRings (), Webhook = ReleaseWebhook(Url = url))
+
+/// Answers 401 unless one of the signatures is right.
+type private Receiver() =
+    let ports, listener = Ports.Take(), new HttpListener()
+    let requests = ConcurrentQueue<string * string * int>()
+    let mutable status = 204
+
+    let serve () : Task =
+        task {
+            while true do
+                let! context = listener.GetContextAsync()
+                use reader = new StreamReader(context.Request.InputStream)
+                let! body = reader.ReadToEndAsync()
+                let header (name: string) = string (context.Request.Headers.Get $"webhook-{name}")
+                let expected = sign (header "id") (int64 (header "timestamp")) body
+                let answer = if Array.contains expected ((header "signature").Split ' ') then status else 401
+                requests.Enqueue((header "id", string (JsonDocument.Parse(body).RootElement.GetProperty "type"), answer))
+
+                if answer <> 0 then
+                    context.Response.StatusCode <- answer
+                    context.Response.Close()
+        }
+
+    do
+        listener.Prefixes.Add $"http://127.0.0.1:{ports.Base}/"
+        listener.Start()
+        serve () |> ignore
+
+    member _.Url = $"http://127.0.0.1:{ports.Base}/hidden-path"
+
+    /// 0: it never answers.
+    member _.Answer(code: int) = status <- code
+
+    /// The id and type of each request that got this answer.
+    member _.Got(code: int) = requests |> Seq.choose (fun (id, kind, got) -> if got = code then Some(id, kind) else None) |> List.ofSeq
+
+    interface IDisposable with
+        member _.Dispose() =
+            listener.Abort()
+            (ports :> IDisposable).Dispose()
+
+let private store (fleet: Fleet) (secrets: string list) = File.WriteAllLines(fleet.Path "default", [ for one in secrets -> "whsec_" + one ])
+
+let private options (fleet: Fleet) (site: string) = named site @ [ "--webhook.secrets-dir"; fleet.Path "." ]
+
+let private reports (problem: string) (node: Node) = untilStatus node problem (fun status -> status.Webhook.Problem.Contains problem)
+
+let private drained (node: Node) = untilStatus node "all events are delivered" (fun status -> status.Webhook = WebhookStatus())
+
+let private types (kinds: string) = [ for kind in kinds.Split ' ' -> "release." + kind ]
+
+let private signature =
+    testCase "the signature matches the published example of Standard Webhooks" (fun () ->
+        let signed = sign "msg_p5jXN8AQM9LWM0D4loKWxJek" 1614265330L """{"test": 2432232314}"""
+        Expect.equal signed "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" "the signature")
+
+let private format =
+    testCase "a message names its rollback, and its id differs by table, sequence and time" (fun () ->
+        let decision = Decision(Plan = twoRings ())
+        decision.Releases.Add(Release(Id = 192L, RollbackTo = 64L))
+        let entry = ReleaseEvent(Kind = ReleaseEvent.Types.Kind.Completed, TimeMs = 1234L, Release = 192L)
+        WebhookQueue.Append(decision, entry)
+        let data = """{"table":"t","sequence":1,"release":"192","rollback_to":"64","ring":null,"author":null,"message":""}"""
+        let body = sprintf """{"type":"release.completed","timestamp":"1970-01-01T00:00:01.234Z","data":%s}""" data
+        Expect.equal (WebhookMessage.Of("t", entry).Body) body "the body"
+
+        for table, other in [ "u", entry; "t", ReleaseEvent(entry, Sequence = 2L); "t", ReleaseEvent(entry, TimeMs = 1L) ] do
+            Expect.notEqual (WebhookMessage.Of(table, other).Id) (WebhookMessage.Of("t", entry).Id) "the id")
+
+let private queue =
+    testCase "a new webhook gets no earlier events, and those that leave the log undelivered count as dropped" (fun () ->
+        let decision = Decision()
+
+        let append (plan: ReleasePlan) =
+            decision.Plan <- plan
+            WebhookQueue.Append(decision, ReleaseEvent())
+            if decision.Log.Count > 3 then decision.Log.RemoveAt 0
+
+        let expect (pending: int) (dropped: int64) =
+            Expect.equal (string (WebhookQueue.StatusOf decision)) (string (WebhookStatus(Pending = pending, Dropped = dropped))) "status"
+
+        List.iter append [ twoRings (); planWith "a" ]
+        expect 1 0L
+        List.iter append (List.replicate 4 (planWith "b"))
+        expect 3 2L
+        decision.Webhook <- WebhookQueue.Pending decision |> Seq.fold (fun at entry -> WebhookQueue.After(at, entry)) decision.Webhook
+        expect 0 2L
+        append (twoRings ())
+        Expect.isEmpty (WebhookQueue.Pending decision) "without a webhook")
+
+let private failures =
+    drill "a wrong URL or secret is visible, and its events arrive later without restarting the bake" (fun fleet ->
+        task {
+            use receiver = new Receiver()
+            use closed = Ports.Take()
+            let! node = fleet.Leader(options fleet "lab")
+            do! refused "the webhook's URL is not valid" (node.Init(planWith "http://$ring/"))
+            do! refused "cannot load the webhook secret" (node.Init(planWith receiver.Url))
+            store fleet [ "c2hvcnQ=" ]
+            do! refused "malformed" (node.Init(planWith receiver.Url))
+            let former = String('A', 32)
+            store fleet [ former ]
+            do! node.Init(planWith $"http://127.0.0.1:{closed.Base}/")
+            do! node |> reports "cannot be reached"
+
+            let plan = planWith receiver.Url
+            plan.Checks.Add(ReleaseCheck(Http = $"http://127.0.0.1:{node.Ports.Rest}/readyz"))
+            do! node.Init plan
+            do! node.Release("a", "1")
+            do! node |> reports "401"
+            do! untilStatus node "it bakes" (fun now -> not (isNull now.Judgement) && now.Judgement.Verdict = ReleaseVerdict.Pass)
+            let! before = node.Status()
+            Expect.isFalse ((string before).Contains "hidden-path") "the status shows the URL's path"
+            let! screen = node.Run "release status default -o table"
+            Expect.stringContains screen.Output "3 events pending, 0 dropped; the receiver returned 401" "the status"
+            do! ProgressTests.hasMetric node "webhook_failing.* 1"
+
+            store fleet [ former; secret ]
+            do! drained node
+            Expect.equal (List.map snd (receiver.Got 204)) (types "planned planned started") "the events"
+            Expect.allEqual (receiver.Got 401) (receiver.Got 204).Head "only the first event was retried"
+            do! node.Hotfix("kill/x", "on")
+            do! drained node
+            let! after = node.Status()
+            Expect.equal after.Judgement.SinceMs before.Judgement.SinceMs "the start of the bake"
+        })
+
+let private failovers =
+    drill "events arrive in order, with the same ids, after a receiver that hangs, a restart and a forced promotion" (fun fleet ->
+        task {
+            use receiver = new Receiver()
+            store fleet [ secret ]
+            let! former = fleet.Leader(options fleet "lab")
+            let! next = fleet.Follower(former, options fleet "eu")
+            do! former.Init(planWith receiver.Url)
+            do! drained former
+            receiver.Answer 0
+            do! former.Release("a", "1")
+            do! until "a request hangs" (fun () -> Task.FromResult(not (receiver.Got 0).IsEmpty))
+            do! former.Pause()
+            do! former.Stop()
+            receiver.Answer 503
+            do! former.Start()
+            do! Task.WhenAll(next.Gets("default@canary", "a=1"), next.Gets("default@draft", "a=1"))
+            do! next |> reports "503"
+            do! former.Stop()
+            receiver.Answer 204
+            do! succeeds (next.Run "site promote --force --yes")
+            do! next.Abort()
+            do! drained next
+            let delivered = List.distinct (receiver.Got 204)
+            Expect.equal (List.map snd delivered) (types "planned started paused interrupted aborted") "the events"
+            Expect.allEqual (receiver.Got 0 @ receiver.Got 503) delivered[1] "the attempts that failed"
+        })
+
+let private otherHost =
+    drill "a receiver outside releases.allowed-hosts gets no event" (fun fleet ->
+        task {
+            use receiver = new Receiver()
+            store fleet [ secret ]
+            let! node = fleet.Leader(options fleet "lab" @ [ "--releases.allowed-hosts"; "hooks.example" ])
+            do! node.Init(planWith receiver.Url)
+            do! untilStatus node "the first attempt has ended" (fun now -> now.Webhook.Problem <> "" || not (receiver.Got 204).IsEmpty)
+            Expect.isEmpty (receiver.Got 204) "events at the other host"
+            do! node |> reports "releases.allowed-hosts"
+        })
+
+let tests = testList "webhook" ([ signature; format; queue ] @ List.map Tier.medium [ failures; failovers; otherHost ])

@@ -1,0 +1,57 @@
+/// The samples behind the console's graphs.
+module Regatta.Server.Tests.MetricSamplesTests
+
+open System
+open Expecto
+open Microsoft.Extensions.Time.Testing
+open Regatta.Protocol.V1Ext
+open Regatta.Server.Operations.Health
+open Regatta.Server.Sites.Reports
+open Regatta.Server.Kv
+
+let private started () =
+    let time = FakeTimeProvider()
+    let traffic = Traffic time
+    let samples = MetricSamples(traffic, time)
+    samples.Add []
+    time, traffic, samples
+
+let tests =
+    testList
+        "metric samples"
+        [ testCase "rates and latency cover only the time since the previous sample" (fun () ->
+              let time, traffic, samples = started ()
+              traffic.CountRead()
+
+              for seconds in [ 1.; 3. ] do
+                  let write = traffic.StartWrite()
+                  time.Advance(TimeSpan.FromSeconds seconds)
+                  traffic.CountWrite write
+
+              samples.Add []
+              time.Advance MetricSamples.Interval
+              samples.Add []
+              let busy, idle = samples.All[0], samples.All[1]
+              Expect.equal (busy.ReadsPerSecond, busy.WritesPerSecond, busy.WriteLatencyMs) (0.25, 0.5, 2000.) "with calls"
+              Expect.equal (idle.ReadsPerSecond, idle.WritesPerSecond, idle.HasWriteLatencyMs) (0., 0., false) "without calls")
+
+          testCase "only the last hour is kept" (fun () ->
+              let time, _, samples = started ()
+
+              for _ in 1..500 do
+                  time.Advance MetricSamples.Interval
+                  samples.Add []
+
+              let ages = [ for sample in samples.All -> (time.GetUtcNow().ToUnixTimeMilliseconds() - sample.TimeMs) / 1000L ]
+              Expect.equal ages (List.rev [ 0L..10L..3590L ]) "their ages in seconds")
+
+          testCase "a site that is silent or does not know its staleness is left out" (fun () ->
+              let time, _, samples = started ()
+              time.Advance MetricSamples.Interval
+
+              samples.Add
+                  [ SiteReport(Name = "silent", AgeMs = 60_000UL, StalenessMs = 200UL)
+                    SiteReport(Name = "new", AgeMs = 0UL)
+                    SiteReport(Name = "healthy", AgeMs = 1500UL, StalenessMs = 1600UL) ]
+
+              Expect.equal [ for site in samples.All[0].Sites -> site.Name, site.StalenessMs ] [ "healthy", 100UL ] "the sites") ]

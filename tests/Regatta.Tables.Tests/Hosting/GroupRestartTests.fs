@@ -1,0 +1,109 @@
+/// Tests of restarting groups whose consensus has failed.
+module Regatta.Tables.Tests.GroupRestartTests
+
+open System
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Regatta.RaftLog
+open Regatta.RaftLog.Engines
+open Regatta.Raft.DotNext
+open Regatta.Tables
+open Regatta.Tables.Groups
+open Regatta.Tables.Hosting
+open Regatta.Testing.TaskFixtures
+open Regatta.RaftLog.Tests.Fixtures
+open Regatta.Tables.Tests.GroupCalls
+open Regatta.Tables.Tests.NodeGroups
+
+/// A stall is noticed when it is looked for the second time, and only a test looks.
+let private options =
+    GroupHostOptions(
+        Log = smallLog,
+        Groups = GroupOptions(Engine = DotNextEngine.Instance, StallTimeout = TimeSpan.Zero),
+        MaintenanceInterval = TimeSpan.FromHours 1.
+    )
+
+/// DotNext's loop ends when the commit of an entry throws, and nothing tells.
+let private killLoop (group: TableGroup) =
+    task {
+        let onCommit = nonNull group.Entries.OnCommit
+        let died = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+
+        group.Entries.OnCommit <-
+            fun () ->
+                died.TrySetResult() |> ignore
+                raise (InvalidOperationException "a bug")
+
+        let lost = propose group "lost" "1"
+        do! soon died.Task
+        group.Entries.OnCommit <- onCommit
+        onCommit.Invoke()
+        let! outcome = soonResult lost
+        return outcome
+    }
+
+let private stalled (node: Node) (group: ITableGroup) =
+    task {
+        let dead = nonNull (node.Host.Groups.Find group.GroupId)
+        let! _ = killLoop dead
+        let last = dead.Entries.Last
+        let stuck = propose group "stuck" "1"
+
+        do!
+            soon (
+                Task.Run(fun () ->
+                    while dead.Entries.Last = last do
+                        Thread.Yield() |> ignore)
+            )
+
+        do! soon (dead.Entries.DurableAt(last + 1L))
+        do! soon (node.Host.MaintainAsync())
+        return dead, stuck
+    }
+
+let private restarted =
+    taskCase "a group whose loop has failed is restarted, and its handle works again"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            use node = new Node(directory.Path, options)
+            let! group = node.Start 7L
+            let! _ = put group "before" "1"
+            let! dead, stuck = stalled node group
+            do! soon (node.Host.MaintainAsync())
+
+            Expect.isFalse (Object.ReferenceEquals(node.Host.Groups.Find 7L, dead)) "the group was replaced"
+            let! outcome = soonResult stuck
+            // It was in the log, which the group that came after it took over.
+            Expect.equal outcome.Failure GroupFailure.Unknown "the callers of the dead one are told"
+            Expect.isNull group.Fault "no fault"
+            let! revision = put group "after" "2"
+            Expect.equal (get group "before") (Some("1", 1L)) "nothing is lost"
+            Expect.equal (get group "after") (Some("2", revision)) "it works"
+            let! confirmed = barrier group
+            Expect.isTrue confirmed.Succeeded "reads, too"
+        }
+
+let private restartedBesideReads =
+    taskCase "a restart does not disturb readers, and new reads go on meanwhile"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            use node = new Node(directory.Path, options)
+            let! group = node.Start 7L
+            let! _ = put group "before" "1"
+            let! _ = stalled node group
+            let reader = group.Reader
+            use view = reader.OpenView()
+            do! soon (node.Host.MaintainAsync())
+            let! revision = put group "after" "2"
+            Expect.isFalse view.Ending.IsCancellationRequested "the view is not asked to end"
+            let found, _, _ = view.TryGet(Text.Encoding.UTF8.GetBytes "before")
+            Expect.isTrue found "nor closed"
+            Expect.equal reader.Revision revision "a reader of the former group sees what the new one writes"
+            Expect.equal (get group "after") (Some("2", revision)) "it works"
+            Expect.isFalse node.Host.Failure.IsCompleted "and the node has not failed"
+        }
+
+let tests = testList "GroupHost" [ testList "supervision" [ restarted; restartedBesideReads ] ]

@@ -1,0 +1,342 @@
+/// Tests of installing a snapshot of another site: all nodes replace their state at the same log entry.
+module Regatta.Tables.Tests.InstallTests
+
+open System
+open System.IO
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Regatta.Core
+open Regatta.Transport
+open Regatta.Tables.Snapshots
+open Regatta.Storage
+open Regatta.Storage.DataDirectory
+open Regatta.Testing
+open Regatta.Testing.TaskFixtures
+open Regatta.RaftLog.Tests.Fixtures
+open Regatta.Tables.Tests.GroupCalls
+open Regatta.Tables.Tests.HostedSite
+open Regatta.Tables.Tests.NodeGroups
+open Regatta.Tables.Tests.RemoteSite
+
+let private table = 7L
+let private incarnation = GroupRuns.incarnation
+
+/// A site whose table has a few revisions, and a leader site that is far ahead.
+let private apart (body: HostedSite -> RemoteSite -> int64 -> Task<unit>) =
+    task {
+        use directory = new TemporaryDirectory()
+        use remote = new RemoteSite(incarnation, Seed.current)
+        remote.Write 30
+        use site = new HostedSite(directory.Path)
+        do! site.Start table
+        let! leader = site.Leader(table, site.Ids)
+
+        for number in 1..5 do
+            let! revision = put (site.Group(leader, table)) $"key{number}" "of the site"
+
+            for id in site.Ids do
+                do! soon (site.Group(id, table).WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
+
+        do! body site remote leader
+    }
+
+/// Maintained as by the timer, and up to what the site has committed.
+let private catchesUp (site: HostedSite) id =
+    task {
+        let committed () =
+            task {
+                do! site.Node(id).Host.MaintainAsync()
+                return! barrierOrTimeout (site.Group(id, table))
+            }
+
+        do! untilSoAsync committed
+    }
+
+/// The same state on these nodes, in the same place of the log.
+let private expectEqual (site: HostedSite) (ids: int64 list) revision =
+    task {
+        for id in ids do
+            do! catchesUp site id
+
+        let applied id = site.Group(id, table).Status.Applied
+        Expect.equal (applied ids.Head).Revision revision "the revision"
+
+        for id in ids do
+            Expect.equal (applied id) (applied ids.Head) $"node {id}: index, revision and history"
+            Expect.equal (recordsOf (site.Group(id, table).Reader)) (recordsOf (site.Group(ids.Head, table).Reader)) $"node {id}: content"
+    }
+
+/// 0: the key does not exist.
+let private versionOf (reader: ITableReader) (key: string) =
+    reader.Get(ReadOnlySpan(System.Text.Encoding.UTF8.GetBytes key), false).Header.Version
+
+let private othersOf (site: HostedSite) id = List.except [ id ] site.Ids
+
+let private installing =
+    testList
+        "an installation"
+        [ taskCase "replaces the table's state on every node, while reads continue, and later entries are applied to it"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let former = recordsOf (site.Group(leader, table).Reader)
+                      let later = recordsOf remote.Store
+                      use ending = new CancellationTokenSource()
+                      let mutable reads = 0
+
+                      let read id =
+                          while not ending.IsCancellationRequested do
+                              let seen = recordsOf (site.Group(id, table).Reader)
+                              Interlocked.Increment &reads |> ignore
+
+                              if seen <> former && seen <> later then failtest $"node {id}: {fst seen} is neither one state nor the other"
+
+                      // On threads of their own: the nodes need the pool's.
+                      let reading =
+                          [ for id in site.Ids ->
+                                Task.Factory.StartNew(
+                                    (fun () -> read id),
+                                    CancellationToken.None,
+                                    TaskCreationOptions.LongRunning,
+                                    TaskScheduler.Default
+                                ) ]
+
+                      do! untilSo (fun () -> Volatile.Read &reads > 10)
+                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      Expect.equal (install.Revision, install.Chain) (remote.Applied.Revision, remote.Applied.Chain) "the leader site's"
+                      let! done' = propose (site.Group(leader, table)) install
+                      Expect.equal done' (true, remote.Applied.Revision) "carried out"
+                      do! expectEqual site site.Ids remote.Applied.Revision
+                      Expect.equal (site.Group(leader, table).Status.Applied.Chain) remote.Applied.Chain "the leader site's history"
+
+                      for id in site.Ids do
+                          Expect.contains (stagedOf (site.Node(id).Directory) table) (install.Files) $"node {id} has waited for them"
+
+                      let before = Volatile.Read &reads
+                      do! untilSo (fun () -> Volatile.Read &reads > before + 10)
+                      ending.Cancel()
+                      do! soon (Task.WhenAll reading)
+
+                      let! revision = put (site.Group((othersOf site leader).Head, table)) "after" "it"
+                      Expect.equal revision (remote.Applied.Revision + 1L) "the next one"
+                      let! overwritten = put (site.Group(leader, table)) "key1" "it"
+                      do! expectEqual site site.Ids overwritten
+
+                      Expect.equal
+                          (versionOf (site.Group(leader, table).Reader) "key1")
+                          (versionOf remote.Store "key1" + 1L)
+                          "the version continues that of the new state, not of the replaced one"
+                  })
+
+          taskCase "does not change views of the former state, and keeps its files until they are closed"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let node, group = site.Node leader, site.Group(leader, table)
+                      let former = node.Directory.States(table).PathOf TableStates.First
+                      let view = group.Reader.OpenView()
+                      let! install = fake node.Host table remote CancellationToken.None
+                      let! _ = propose group install
+                      do! soon (node.Host.MaintainAsync())
+                      Expect.isTrue (Directory.Exists former) "somebody reads"
+                      let mutable header = RecordHeader()
+                      Expect.isTrue (view.TryGetHeader((bytes "key5").Span, &header)) "the former state"
+                      Expect.equal view.Revision 5L "its revision"
+                      view.Dispose()
+                      do! soon (node.Host.MaintainAsync())
+                      Expect.isFalse (Directory.Exists former) "nobody does"
+                      Expect.equal (stagedOf node.Directory table) [ install.Files ] "the table's state alone is left"
+                  })
+
+          taskCase "on a node without the staged snapshot fetches the group's snapshot from another node"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let away = (othersOf site leader).Head
+                      do! site.Crash away
+                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! _ = propose (site.Group(leader, table)) install
+                      let! _ = put (site.Group(leader, table)) "after" "it"
+                      Expect.equal (site.Group(leader, table).Status.FirstIndex) 1L "what it lacks is in the log"
+                      do! site.StartNode away
+                      let! group = soonResult (site.StartGroup(away, table))
+
+                      // The other nodes may not have been connected when it was first asked for.
+                      do!
+                          untilSoAsync (fun () ->
+                              task {
+                                  do! site.Node(away).Host.MaintainAsync()
+                                  return group.Reader.Revision >= install.Revision
+                              })
+
+                      let! revision = put group "on it" "again"
+                      do! expectEqual site site.Ids revision
+                      Expect.isEmpty (stagedOf (site.Node(away).Directory) table) "it never had the leader site's files"
+                  })
+
+          taskCase "with a revision that the table already has is skipped on every node"
+          <| fun () ->
+              apart (fun site _ leader ->
+                  task {
+                      let group = site.Group(leader, table)
+                      let now = group.Status.Applied
+                      let install run revision = InstallCommand(run, revision, ChainHash(UInt128.One), UInt128.One)
+
+                      for what, refused in
+                          [ "the same revision", install incarnation 5L
+                            "a lower one", install incarnation 4L
+                            "a higher one of another life", install (Incarnation(incarnation.History, 9L)) 100L
+                            "and of another history", install (Incarnation(Guid.Empty, incarnation.Number)) 100L ] do
+                          let! outcome = propose group refused
+                          Expect.equal outcome (false, 5L) what
+
+                      let! revision = put group "after" "them"
+                      Expect.equal revision 6L "no revision was taken"
+                      do! expectEqual site site.Ids 6L
+                      Expect.equal group.Status.Applied.Index (now.Index + 5L) "each has its place in the log"
+                  })
+
+          taskCase "that is proposed twice is done once"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! first = propose (site.Group(leader, table)) install
+                      let! _ = put (site.Group(leader, table)) "between" "them"
+                      let! second = propose (site.Group(leader, table)) install
+                      Expect.equal (first, second) ((true, install.Revision), (false, install.Revision + 1L)) "once"
+                      do! expectEqual site site.Ids (install.Revision + 1L)
+                  })
+
+          taskCase "leads to a state that can be fetched as a snapshot within the site"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! _ = propose (site.Group(leader, table)) install
+                      let away = (othersOf site leader).Head
+                      do! site.Crash away
+                      site.Wipe away
+                      do! site.StartNode away
+                      let! _ = soonResult (site.StartGroup(away, table))
+                      let! revision = put (site.Group(away, table)) "after" "it"
+                      do! expectEqual site site.Ids revision
+                      // The next state finds one from a node there, and one from the leader site here.
+                      remote.Write 1
+                      let! leader = site.Leader(table, site.Ids)
+                      let! next = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! outcome = propose (site.Group(leader, table)) next
+                      Expect.equal outcome (true, remote.Applied.Revision) "the next one"
+                      do! expectEqual site site.Ids next.Revision
+                  }) ]
+
+let private staging =
+    testList
+        "a snapshot of another site is staged"
+        [ taskCase "if a majority has it, with one node of three disconnected"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let others = othersOf site leader
+                      do! site.Crash others[1]
+                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+
+                      for id in [ leader; others[0] ] do
+                          Expect.equal (stagedOf (site.Node(id).Directory) table) [ install.Files ] $"node {id}"
+                  })
+
+          taskCase "and the node stops if a file cannot be synced, because another sync would wrongly succeed"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      remote.Before <-
+                          fun called _ ->
+                              // As from the disk, in the middle of the fetch.
+                              if called = PeerMethod.SnapshotRead then raise (SyncFailedException "fsync of 000001.sst failed")
+                              Task.CompletedTask
+
+                      let host = site.Node(leader).Host
+                      let! cause = refusal (fun () -> fake host table remote CancellationToken.None)
+                      Expect.isTrue (cause :? SyncFailedException) $"{cause.GetType().Name}: {cause.Message}"
+                      let! failure = soonResult host.Failure
+                      Expect.stringContains failure "000001.sst" "why the node stops"
+                  })
+
+          taskCase "not while two nodes are disconnected, but when one of them is back"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let others = othersOf site leader
+
+                      for id in others do
+                          do! site.Crash id
+
+                      let staging = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      do! untilSo (fun () -> stagedOf (site.Node(leader).Directory) table <> [])
+                      do! site.StartNode others[0]
+                      let! _ = soonResult (site.StartGroup(others[0], table))
+                      let! install = staging
+                      Expect.equal (stagedOf (site.Node(others[0]).Directory) table) [ install.Files ] "a second one has it"
+                  })
+
+          taskCase "once: later requests use it, also on another node after a crash of the first"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let! first = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let reads = remote.Reads
+                      let! second = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      Expect.equal (second, remote.Reads) (first, reads) "nothing was fetched"
+                      let holder = othersOf site leader |> List.find (fun id -> stagedOf (site.Node(id).Directory) table <> [])
+                      do! site.Crash leader
+                      let! third = fake (site.Node(holder).Host) table remote CancellationToken.None
+                      Expect.equal (third, remote.Reads) (first, reads) "nor there"
+                  })
+
+          taskCase "also shortly after another one, which others still use"
+          <| fun () ->
+              apart (fun site remote leader ->
+                  task {
+                      let node = site.Node leader
+                      do! remote.Hold()
+                      let! first = fake node.Host table remote CancellationToken.None
+                      let! _ = propose (site.Group(leader, table)) first
+                      do! expectEqual site site.Ids first.Revision
+                      remote.Write 1
+                      let! second = fakeFrom (first.Revision + 1L) node.Host table remote CancellationToken.None
+                      Expect.equal second.Revision remote.Applied.Revision "what the leader site has now"
+                      let! done' = propose (site.Group(leader, table)) second
+                      Expect.equal done' (true, second.Revision) "carried out"
+                      do! expectEqual site site.Ids second.Revision
+                  })
+
+          taskCase "not any more if the table has reached its revision meanwhile"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  use remote = new RemoteSite(incarnation, Seed.current)
+                  remote.Write 1
+                  use site = new HostedSite(directory.Path)
+                  do! site.Start table
+                  let! leader = site.Leader(table, site.Ids)
+
+                  // Their disks do not take it.
+                  for id in othersOf site leader do
+                      let path = SnapshotPaths.OfStaged(site.Node(id).Directory, table).Root
+                      Directory.CreateDirectory(nonNull (Path.GetDirectoryName path)) |> ignore
+                      File.WriteAllText(path, "in the way")
+
+                  let staging = fake (site.Node(leader).Host) table remote CancellationToken.None
+                  do! untilSo (fun () -> stagedOf (site.Node(leader).Directory) table <> [])
+
+                  for number in 1L .. remote.Applied.Revision do
+                      let! _ = put (site.Group(leader, table)) $"key{number}" "of the site"
+                      ()
+
+                  let! install = staging
+                  let! outcome = propose (site.Group(leader, table)) install
+                  Expect.equal outcome (false, remote.Applied.Revision) "it is not needed"
+              } ]
+
+let tests = testList "Snapshots of another site" [ installing; staging ]

@@ -1,0 +1,66 @@
+/// For tests of asynchronous code that start no node.
+module Regatta.Testing.TaskFixtures
+
+open System
+open System.IO
+open System.Threading
+open System.Threading.Tasks
+
+/// Time limit for everything that should happen at once.
+let patience = TimeSpan.FromSeconds 60.
+
+let soon (work: Task) = work.WaitAsync patience
+
+let soonResult (work: Task<'a>) = work.WaitAsync patience
+
+/// Waits for the end of the work, whatever the end is.
+let ended (work: Task) = work.ContinueWith((fun (_: Task) -> ()), TaskScheduler.Default).WaitAsync patience
+
+/// What the work failed with.
+let failure (work: Task) =
+    task {
+        do! ended work
+
+        return
+            match Option.ofObj work.Exception with
+            | Some e -> e.GetBaseException()
+            | None -> Expecto.Tests.failtest "it was expected to fail"
+    }
+
+/// Ends only when it is cancelled.
+let never<'a> (token: CancellationToken) : Task<'a> =
+    let waiting = TaskCompletionSource<'a>()
+    token.Register(fun () -> waiting.TrySetCanceled token |> ignore) |> ignore
+    waiting.Task
+
+/// A test whose body is a task.
+let taskCase name (body: unit -> Task<unit>) =
+    Expecto.Tests.testCaseAsync name (async { do! Regatta.Testing.AsyncDisposal.run body |> Async.AwaitTask })
+
+/// A directory of its own for one test, removed at its end.
+type TemporaryDirectory() =
+    let path = Path.Combine(Path.GetTempPath(), "regatta-test-" + Guid.NewGuid().ToString "N")
+
+    do Directory.CreateDirectory path |> ignore
+    member _.Path = path
+    member _.Sub(name: string) = Path.Combine(path, name)
+
+    interface IDisposable with
+        member _.Dispose() = OpenFiles.deleteDirectory path
+
+/// Its timers fire when a test requests it, also after their disposal, as can happen with real timers.
+type LateTimers() =
+    inherit TimeProvider()
+    let rings = ResizeArray<unit -> unit>()
+
+    member _.RingAll() =
+        for ring in rings do
+            ring ()
+
+    override _.CreateTimer(callback, state, _, _) =
+        rings.Add(fun () -> callback.Invoke state)
+
+        { new ITimer with
+            member _.Change(_, _) = true
+            member _.Dispose() = ()
+            member _.DisposeAsync() = ValueTask() }

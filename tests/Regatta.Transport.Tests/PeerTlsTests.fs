@@ -1,0 +1,155 @@
+/// Which certificates get in at the port for other nodes.
+module Regatta.Transport.Tests.PeerTlsTests
+
+open System
+open System.IO
+open System.Threading.Tasks
+open Expecto
+open Microsoft.Extensions.Logging.Abstractions
+open Regatta.Security
+open Regatta.Testing
+open Regatta.Testing.TaskFixtures
+open Regatta.Transport.Tests.PeerFixtures
+
+/// A new certificate of a CA for these hosts, issued so many days ago for one day, with the CA "ours" to trust.
+let private certificate (issued: IssuedCertificates) authority hosts age =
+    let name = Guid.NewGuid().ToString "N"
+    issued.Issue(authority, name, hosts, age)
+    Some(issued.Store(Some name, "ours", age))
+
+/// The certificate of a node that takes all keys for revoked.
+let private revoking (host: string) (issued: IssuedCertificates) =
+    issued.Issue("ours", host, [ host ])
+    Some(CertificateStore(issued.Files(Some host, "ours"), TimeProvider.System, NullLogger.Instance, IsRevoked = fun _ -> true))
+
+let private ofOrganization (site: string) (host: string) (issued: IssuedCertificates) =
+    let authority, files = issued.Files(Some "ours", "ours"), issued.Files(Some host, "ours")
+    use issuer = CertificateAuthority.Load(authority.Certificate, authority.Key)
+    let struct (certificate, key) = issuer.Issue(host, [| host |], DateTimeOffset.UtcNow, TimeSpan.FromDays 1., site)
+    File.WriteAllText(files.Certificate, certificate)
+    File.WriteAllText(files.Key, key)
+    Some(issued.Store(Some host, "ours"))
+
+let private withCertificates body =
+    task {
+        let directory = Directory.CreateTempSubdirectory "regatta-tls-"
+
+        try
+            let issued = IssuedCertificates directory.FullName
+            issued.Found "ours"
+            issued.Found "another"
+            do! body issued
+        finally
+            directory.Delete true
+    }
+
+let private accepted =
+    taskCase "two nodes with certificates for their hosts exchange messages of any size"
+    <| fun () ->
+        withCertificates (fun issued ->
+            task {
+                use site =
+                    new Site(
+                        { usual [ 1L; 2L ] with
+                            Certificates = fun id -> certificate issued "ours" [ $"node-%d{id}" ] 0.0 }
+                    )
+
+                let! one, two = pairOf site echo echo
+
+                for size in [ 0; 1; 70_000; 5_000_000 ] do
+                    let sent = Array.init size byte
+                    let! there = call one 2L 1L sent
+                    let! back = call two 1L 1L sent
+                    Expect.isTrue (there = sent && back = sent) $"{size} bytes in both directions"
+            })
+
+/// Certificates of nodes 1 and 2, and what a node writes to its log.
+let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore option) * string) list =
+    let right issued id = certificate issued "ours" [ $"node-%d{id}" ] 0.0
+    let first wrong issued id = if id = 1L then wrong issued else right issued id
+    let second wrong issued id = if id = 2L then wrong issued else right issued id
+
+    [ "dials without TLS", first (fun _ -> None), "does not use TLS there, and this node does"
+      "dials with a certificate of another CA",
+      first (fun issued -> certificate issued "another" [ "node-1" ] 0.0),
+      "is not signed by a trusted CA"
+      "dials with a certificate that has expired", first (fun issued -> certificate issued "ours" [ "node-1" ] 2.0), "expired on"
+      "listens with a certificate that has expired", second (fun issued -> certificate issued "ours" [ "node-2" ] 1.01), "expired on"
+      "dials a node with a wrong clock, with a certificate that expired before that node's began",
+      (fun issued id -> certificate issued "ours" [ $"node-%d{id}" ] (if id = 1L then 2.9 else 1.1)),
+      "expired on"
+      "dials with another node's certificate",
+      first (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),
+      "Its certificate is for node-3, and not for node-1, the host of node 1 in this site"
+      "dials with a client's certificate",
+      first (fun issued -> certificate issued "ours" [] 0.0),
+      "Its certificate is for no host, and not for node-1"
+      "dials with a web server's wildcard certificate",
+      first (fun issued -> certificate issued "ours" [ "node-1"; "*.example" ] 0.0),
+      "does not name the site"
+      "listens with a web server's wildcard certificate",
+      second (fun issued -> certificate issued "ours" [ "node-2"; "*.example" ] 0.0),
+      "does not name the site"
+      "dials with a certificate of another organization", first (ofOrganization "south" "node-1"), "does not name the site"
+      "dials with a revoked key", second (revoking "node-2"), "has a revoked key"
+      "listens with a revoked key", first (revoking "node-1"), "has a revoked key"
+      "listens without TLS", second (fun _ -> None), "It uses TLS, and this node does not"
+      "listens with another node's certificate",
+      second (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),
+      "is not for 'node-2'; it is for node-3" ]
+
+let private refusals =
+    [ for name, certificates, reason in refused ->
+          taskCase $"a node that {name} is refused, and the log says why"
+          <| fun () ->
+              withCertificates (fun issued ->
+                  task {
+                      use site = new Site({ usual [ 1L; 2L ] with Certificates = certificates issued })
+                      use journal = new Journal()
+                      let! two = site.Start(2L, echo, journal)
+                      let! one = site.Start(1L, echo, journal)
+                      let! outcome = Task.WhenAny(journal.Has reason, connected two 1L)
+                      do! outcome
+                      Expect.isFalse (one[2L].IsConnected || two[1L].IsConnected) "no connection"
+                  }) ]
+
+let private impostor =
+    taskCase "a certificate for a node's host does not displace that node without the key of the site"
+    <| fun () ->
+        withCertificates (fun issued ->
+            task {
+                let setting =
+                    { usual [ 1L; 2L ] with
+                        Certificates = fun id -> certificate issued "ours" [ $"node-%d{id}" ] 0.0 }
+
+                use site = new Site(setting)
+                use journal = new Journal()
+                let! two = site.Start(2L, echo, journal)
+                let! _ = site.Start(1L, echo)
+                do! connected two 1L
+                use other = new Site({ setting with Key = fun _ -> None })
+                other.Addresses[2L] <- two.ListensAt
+                let! _ = other.Start(1L, echo)
+                do! journal.Has "node 1 is connected"
+                Expect.isEmpty (journal.About "replaced by a newer connection") "the member keeps its connection"
+            })
+
+let private expiry =
+    taskCase "two nodes stay connected when their clocks pass the expiry of their certificates"
+    <| fun () ->
+        withCertificates (fun issued ->
+            task {
+                let age = 1.0 - TimeSpan.FromSeconds(8.0).TotalDays
+                let stores = [ for id in 1..2 -> (certificate issued "ours" [ $"node-%d{id}" ] age).Value ]
+                use site = new Site({ usual [ 1L; 2L ] with Certificates = fun id -> Some stores[int id - 1] })
+                let! one, _ = pairOf site echo echo
+
+                while DateTimeOffset.UtcNow < stores.Head.Current.NotAfter.Value.AddSeconds 1.0 do
+                    stores |> List.iter _.CloseUntrusted()
+                    do! Task.Delay 100
+
+                let! reply = call one 2L 1L [| 1uy |]
+                Expect.equal reply [| 1uy |] "the reply"
+            })
+
+let tests = testList "Raft / peers with TLS" (accepted :: impostor :: Tier.medium expiry :: refusals)
