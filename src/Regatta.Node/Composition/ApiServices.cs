@@ -9,6 +9,8 @@ using Regatta.Api.V1;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Routing;
 
@@ -40,6 +42,11 @@ internal static class ApiServices
         })
         .Add<LeaderSiteCalls>()
         .AddSingleton<IForwarder, GrpcForwarder>()
-        .Add<GrpcPorts>()
+        .AddSingleton(static parts => new Port(parts.Get<CallGuard>(), V1Errors.StatusOf)
+        {
+            IdTokens = parts.GetService<Issuers>(),
+            Strangers = new ClientStrangers(parts.Get<Authorizer>()),
+        })
+        .Add<ReplicationServices>().Add<GrpcServers>().Add<EtcdPorts>().Add<GrpcPorts>()
         .AddHostedService(static parts => parts.Get<GrpcPorts>());
 }

@@ -17,7 +17,8 @@ internal static class MetricsServices
     public static IServiceCollection AddNodeMetrics(this IServiceCollection services) => services
         .AddSingleton(static parts => MetricsEndpoint.Recorded(parts.Get<IMeterFactory>()))
         .AddSingleton(static parts => new CallStatistics(parts.Get<IMeterFactory>().Create(CallStatistics.MeterName)))
-        .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
+        .AddSingleton(static parts => parts.Create<ResourceMetrics>(parts.Get<GrpcPorts>().Clients))
+        .Add<TableMetrics>().Add<NodeMetrics>()
         // Resolve MetricsEndpoint on each request to break a dependency cycle: the metrics depend on the ports, which depend on
         // EtcdHttpApi and NodeDiagnostics.
         .AddSingleton(static parts => parts.Create<EtcdHttpApi>(new RequestDelegate(http => parts.Get<MetricsEndpoint>().ServeAsync(http))))

@@ -1,0 +1,46 @@
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Logging;
+using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Feed;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Starts the servers behind a node's gRPC ports, and drains them together at shutdown.</summary>
+internal sealed class GrpcServers(PortFactory factory, LocalReads reads, TableFeeds feeds, TimeProvider time, ILoggerFactory loggers)
+{
+    // How long running calls get to finish at shutdown. Chosen so that the shutdown, including closing the ports, takes under ten seconds.
+    private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
+
+    private readonly List<IPortServer> _servers = [];
+
+    public async Task<ListenAddress> StartAsync(
+        string option, ListenAddress address, PortSecurity? security, Port port, Action<IServicePort> addServices,
+        ClientConnections connections, RequestDelegate? http, CancellationToken cancellationToken)
+    {
+        IPortServer server = factory.Grpc(option, address, factory.Tls(option, security), port, addServices, connections, loggers, http);
+        _servers.Add(server);
+        await factory.StartAsync(server, option, cancellationToken);
+        return server.Address;
+    }
+
+    /// <summary>Stops accepting calls, and waits for running calls to finish. If the token is cancelled, they are aborted.</summary>
+    public async Task StopAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            using TimeLimit drained = new(DrainTime, time, cancellationToken);
+            await Task.WhenAll(_servers.Select(server => server.StopAsync(drained.Token)));
+            // Wait for streaming range reads and snapshot transfers to end, even if they were aborted. Until then they keep table files
+            // open.
+            using CancellationTokenSource ended = new(PortFactory.CloseTime, time);
+            await Task.WhenAll(reads.Iterations.IdleAsync(ended.Token), feeds.Snapshots.IdleAsync(ended.Token));
+        }
+        finally
+        {
+            await Task.WhenAll(_servers.Select(factory.CloseAsync));
+        }
+    }
+}

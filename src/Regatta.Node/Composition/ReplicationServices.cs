@@ -1,0 +1,29 @@
+using Regatta.Api.Etcd;
+using Regatta.Api.RemoteSites;
+using Regatta.Api.Replication;
+using Regatta.Api.Transport;
+using Regatta.Api.V1;
+using Regatta.Protocol.Replication;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Sites.Relays;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Registers the services that other sites call. A relay passes the calls for the leader site on to its upstream.</summary>
+internal sealed class ReplicationServices(
+    LogService log, SnapshotService snapshots, MetadataService metadata, InvitationsService invitations, KvService kv, TablesService tables,
+    EtcdForwardedService forwarded, ReleaseService releases, RelayedCalls relayed, LeaderSiteCalls leaderSite, ReplyReservations replies)
+{
+    public void AddTo(IServicePort plain)
+    {
+        RelayingPort port = new(plain, relayed, leaderSite, replies);
+        port.Add(binder => Log.BindService(binder, log));
+        port.Add(binder => Snapshot.BindService(binder, snapshots));
+        port.Add(binder => Metadata.BindService(binder, metadata));
+        port.Add(binder => Invitations.BindService(binder, invitations));
+        port.Add(binder => Protocol.V1.KV.BindService(binder, kv));
+        port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
+        port.Add(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
+        port.Add(binder => Protocol.V1Ext.Releases.BindService(binder, releases));
+    }
+}

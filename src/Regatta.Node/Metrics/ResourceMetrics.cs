@@ -1,0 +1,30 @@
+using System.Diagnostics.Metrics;
+using Regatta.Api.Transport;
+using Regatta.Node.Options;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Sites.Reports;
+using Regatta.Storage.Files;
+using Regatta.Tables.Disks;
+
+namespace Regatta.Node.Metrics;
+
+/// <summary>Defines the gauges of what a node can run out of: disk space, memory, connections and open iterations.</summary>
+internal sealed class ResourceMetrics(LocalReads reads, ClientConnections clients, Readiness readiness, NodeOptions options)
+{
+    public void AddTo(Meter meter)
+    {
+        meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "Streamed ranges in progress.");
+        meter.CreateObservableGauge(
+            "regatta_disk_low",
+            () => readiness.Disks.Select(static disk =>
+                new Measurement<int>(disk.Level == DiskLevel.Normal ? 0 : 1, new KeyValuePair<string, object?>("node", disk.NodeId))),
+            null,
+            "1 if the given node's free disk space is below disk.low-water-bytes, as far as this node knows.");
+        meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open client connections.");
+        meter.CreateObservableGauge(
+            "regatta_call_bytes", () => clients.Held, null, "Memory used by client calls. Limited by limits.max-call-bytes.");
+        meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
+            "Free bytes on the file system of the data directory.");
+        ProcessMetrics.AddTo(meter);
+    }
+}
