@@ -40,7 +40,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
         NodeAddresses addresses = parts.Get<NodeAddresses>();
         (ApiAddress, EtcdAddresses, RestAddress) = (addresses.Api, addresses.Etcd, rest);
         ReplicationAddress = parts.Get<GrpcPorts>().ReplicationAddress;
-        _reconciling = parts.Get<TablesStart>().RunAsync(_background.Token);
+        _reconciling = parts.Get<FailingLoops>().RunAsync(nameof(TablesStart), () => parts.Get<TablesStart>().RunAsync(_background.Token));
         _watching = WatchAsync(parts.Get<LoopFailure>().Cause);
     }
 

@@ -1,3 +1,5 @@
+using System.Diagnostics;
+using Regatta.Core;
 using Regatta.Platform;
 using Regatta.Tables;
 
@@ -12,13 +14,18 @@ internal sealed class NextChange
     // The maximum number of Raft groups to subscribe to. Every wait subscribes again, so for more groups polling is cheaper.
     private const int MostGroups = 32;
 
+    private static readonly ActivitySource MissedSignals = new("Regatta.MissedSignals");
+
     private readonly List<Task> _signals = [];
-    private readonly List<(ITableGroup Group, long Revision)> _groups = [];
+    private readonly List<(ITableGroup Group, long Revision, (SiteEpoch, long) Position)> _groups = [];
 
     /// <summary>
     /// How often to poll for changes that a Raft group does not signal, such as installing a snapshot that does not increase the revision.
     /// </summary>
     public static TimeSpan Unsignalled { get; } = TimeSpan.FromSeconds(1);
+
+    private bool HasChanged => _signals.Exists(static signal => signal.IsCompleted)
+        || _groups.Exists(static source => source.Position != PositionOf(source.Group));
 
     /// <summary>Waits until a condition holds, and checks it again after each change.</summary>
     /// <param name="holds">
@@ -27,13 +34,17 @@ internal sealed class NextChange
     /// <returns>False if the wait was cancelled.</returns>
     public static async Task<bool> TryUntilAsync(Func<NextChange, bool> holds, TimeProvider time, CancellationToken cancellationToken)
     {
-        for (NextChange next = new(); !holds(next); next = new())
+        NextChange? previous = null;
+        for (NextChange next = new(); !holds(next); (previous, next) = (next, new()))
         {
             if (cancellationToken.IsCancellationRequested)
                 return false;
             await next.WaitAsync(time.Align(Unsignalled), time, cancellationToken);
         }
 
+        // The poll turns a forgotten signal into a delay. This trace keeps it from hiding the bug, and the simulator fails on it.
+        if (MissedSignals.HasListeners() && previous is { HasChanged: false } && !cancellationToken.IsCancellationRequested)
+            MissedSignals.StartActivity($"{holds.Target}")?.Dispose();
         return true;
     }
 
@@ -53,7 +64,8 @@ internal sealed class NextChange
     /// <summary>
     /// Registers a Raft group, so that the wait ends when the group reaches a new revision of at least <paramref name="least"/>.
     /// </summary>
-    public void Of(ITableGroup group, long least = 0) => _groups.Add((group, Math.Max(least, group.Reader.Revision + 1)));
+    public void Of(ITableGroup group, long least = 0) =>
+        _groups.Add((group, Math.Max(least, group.Reader.Revision + 1), PositionOf(group)));
 
     /// <summary>
     /// Waits until a registered source changes, <paramref name="longest"/> elapses, or the token is cancelled. Never throws.
@@ -83,4 +95,6 @@ internal sealed class NextChange
 
         void EndOthers() => woken.Cancel();
     }
+
+    private static (SiteEpoch, long) PositionOf(ITableGroup group) => (group.Reader.Epoch, group.Reader.Revision);
 }

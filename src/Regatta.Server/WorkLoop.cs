@@ -10,7 +10,7 @@ internal static partial class WorkLoop
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    /// <summary>Calls <c>pass</c> repeatedly until cancelled. Errors are logged and do not end the loop.</summary>
+    /// <summary>Calls <c>pass</c> repeatedly until cancelled. Errors go to the log and to <see cref="FailingLoops"/>.</summary>
     /// <param name="pass">Does the work once, and returns the maximum time to wait before the next pass.</param>
     /// <param name="signals">Raising any of these signals starts the next pass early.</param>
     public static Task RunAsync(
@@ -25,6 +25,7 @@ internal static partial class WorkLoop
         Func<NextChange, CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger,
         CancellationToken stopping)
     {
+        object loop = new();
         while (!stopping.IsCancellationRequested)
         {
             NextChange next = new();
@@ -33,15 +34,19 @@ internal static partial class WorkLoop
             try
             {
                 delay = await pass(next, stopping);
+                FailingLoops.RecordPass(loop, error: null);
             }
             catch (Exception e)
             {
+                FailingLoops.RecordPass(loop, e);
                 if (!stopping.IsCancellationRequested)
                     LogFailed(logger, IsExpected(e) ? LogLevel.Warning : LogLevel.Error, e);
             }
 
             await next.WaitAsync(time.Align(delay), time, stopping);
         }
+
+        FailingLoops.RecordPass(loop, error: null);
     }
 
     /// <summary>Calls <c>pass</c> once per interval, until cancelled.</summary>

@@ -121,7 +121,7 @@ let private fenced =
             do! shop.Reaches lost
             do! home.Stop()
             restore ()
-            do! home.Start()
+            do! home.StartUnawareOf(shop :: relay)
 
             for node in relay do
                 use port = dial node.Ports.Replication None

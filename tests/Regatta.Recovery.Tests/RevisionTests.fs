@@ -318,7 +318,7 @@ let private copied =
             do! follower.Reaches lost
             do! leader.Stop()
             restore ()
-            do! leader.Start()
+            do! leader.StartUnawareOf [ follower ]
             let! next = leader.Put("other", "1")
             Expect.isGreaterThan next (lost + margin) "the next revision"
 

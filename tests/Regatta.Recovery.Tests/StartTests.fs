@@ -171,24 +171,6 @@ let private tie =
         for running in [ SiteEpoch(1L, lowest, Guid.Empty); recovered (now.AddSeconds -1.) ] do
             Expect.isLessThan ((recovered now).CompareTo running) 0 $"the order with {running}")
 
-let private image =
-    simulated "a leader site on an old disk image uses no revision that a standby site has" (fun fleet ->
-        task {
-            let! leader = fleet.Leader()
-            let! standby = fleet.Follower leader
-            do! untilPrints "Healthy: 2 sites" (fun () -> leader.Run "status")
-            do! leader.Stop()
-            let restore = leader.ImageDisk()
-            do! leader.Start()
-            let! lost = leader.Put("key", "lost")
-            do! standby.Reaches lost
-            do! leader.Stop()
-            restore ()
-            do! leader.Start()
-            let! next = leader.Put("key", "next")
-            Expect.isGreaterThan next lost "the next revision"
-        })
-
 let private frozenRules (nodes: int) =
     simulated $"after a restore from copies, a site of {nodes} nodes takes no data until it can take revocations" (fun fleet ->
         task {
@@ -208,8 +190,8 @@ let private frozenRules (nodes: int) =
             do! untilPrints "lost" (fun () -> admin site.Head "table list")
             do! leader.Stop()
             restore ()
-            do! leader.Start()
-            do! untilPrints "--bump-revision" (fun () -> admin site.Head "status")
+            do! leader.StartUnawareOf site
+            do! untilPrints "site promote --force --dry-run" (fun () -> admin site.Head "status")
 
             // Nodes that start must not take a few changes before they notice.
             for node in site do
@@ -221,11 +203,8 @@ let private frozenRules (nodes: int) =
             let! value = output (read ())
             Expect.equal value "old" "what the deleted token reads"
 
-            let! status = admin site.Head "status"
-            Expect.stringContains status.Output "site promote --force --bump-revision 1 --dry-run" "the repair"
-            do! admin leader $"{promote} --bump-revision 1" |> succeeds
-            let! repeated = admin leader $"{promote} --bump-revision 1"
-            Expect.stringContains repeated.Errors "nothing was changed" "a second run"
+            do! untilPrints "site promote --force --dry-run" (fun () -> admin leader "status")
+            do! admin leader promote |> succeeds
             do! untilPrints "secret" (fun () -> admin site.Head "kv get key")
             do! untilPrints "1" (fun () -> admin site.Head "kv get key -t new -o simple")
             let! denied = read ()
@@ -288,7 +267,7 @@ let private heldAdoption =
         task {
             let! leader, follower = forked fleet [ "table create lost" ]
             follower.BlockBarriers("catalogue", TimeSpan.FromSeconds 20.)
-            do! leader.Start()
+            do! leader.StartUnawareOf [ follower ]
             do! fleet.Logs "is interrupted (Fenced)"
 
             let adopting =
@@ -303,7 +282,7 @@ let private reusedNumber =
         task {
             // The restore itself takes one revision of the catalogue.
             let! leader, follower = forked fleet [ "table create first"; "table create lost"; "kv put key secret -t lost --wait-for *" ]
-            do! leader.Start()
+            do! leader.StartUnawareOf [ follower ]
             do! runAll leader.Run [ "table create new"; "kv put key public -t new"; $"{promote} --bump-revision 1" ]
             let groupOf (table: string) = Text.RegularExpressions.Regex.Match(fleet.Log, $@"Table {table} \(group (\d+)").Groups[1].Value
             Expect.equal (int (groupOf "new")) (int (groupOf "lost")) "the group"
@@ -334,7 +313,7 @@ let private forkedSuccessor =
     simulated "a handover completes although the successor has writes that the leader site lost in a restore" (fun fleet ->
         task {
             let! leader, follower = forked fleet []
-            do! leader.Start()
+            do! leader.StartUnawareOf [ follower ]
             do! untilPrints "table adopt" (fun () -> leader.Run "status")
             do! appoint leader follower
             do! untilPrints "old" (fun () -> follower.Run "kv get key")
@@ -430,7 +409,6 @@ let tests =
       wiped
       recoveredRevoked
       recoveredRefused
-      image
       frozenRules 1
       frozenRules 3
       cutOff 0

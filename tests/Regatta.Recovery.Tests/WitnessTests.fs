@@ -253,17 +253,17 @@ let private ignorantCandidate =
             [ home; edge ] |> List.iter _.Reconnect()
             do! untilPrints "this site is out of date" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
             do! ca.Root standby force |> fails "this site is out of date"
-            do! untilPrints "--bump-revision 1` at the leader site" (fun () -> ca.Root home "status")
-            do! runAll (ca.Root home) [ "kv put milk 1"; $"{force} --bump-revision 1" ]
+            do! untilPrints "--force` at the leader site" (fun () -> ca.Root home "status")
+            do! runAll (ca.Root home) [ "kv put milk 1"; force ]
             do! untilPrints "confirmed" (fun () -> ca.Root standby "kv get tea")
         })
 
 let private ignorantLeader =
     simulated "a leader site on a copy from before the witnesses holds writes until the operator gives them up" (fun fleet ->
         task {
-            let! ca, home, standby, _ = withOldCopy fleet true
-            do! home.Start()
-            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "this site is out of date"
+            let! ca, home, standby, edge = withOldCopy fleet true
+            do! home.StartUnawareOf [ standby; edge ]
+            do! untilPrints "this site is out of date" (fun () -> ca.Root home "kv put tea lost --timeout 1s")
             do! runAll (ca.Root home) [ $"{force} --without-witnesses --skip-sites standby,edge"; "kv put tea later" ]
             do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
         })
@@ -271,14 +271,14 @@ let private ignorantLeader =
 let private forkedLeader =
     simulated "a leader site on a copy from before a change of witnesses is told the one command that makes it lead" (fun fleet ->
         task {
-            let! eu, us, _ = witnessed fleet
+            let! eu, us, asia = witnessed fleet
             do! eu.Stop()
             let restore = eu.CopyDisk()
             do! eu.Start()
             do! runAll eu.Run [ "site witnesses --off --yes --timeout 30s"; "site witnesses eu,us,asia --yes" ]
             do! eu.Stop()
             restore ()
-            do! eu.Start()
+            do! eu.StartUnawareOf [ us; asia ]
             do! untilPrints "a witness has seen a newer promotion" (fun () -> eu.Run "status")
             let! refused = eu.Run force
             let skip = Text.RegularExpressions.Regex.Match(refused.Errors, @"--skip-sites \S+")

@@ -6,4 +6,4 @@ open Regatta.Server.Tests
 open Regatta.Testing
 
 [<EntryPoint>]
-let main argv = TestEntry.run (testList "server" [ AccessTests.tests; SiteStateTests.tests; VerdictTests.tests ]) argv
+let main argv = TestEntry.run (testList "server" [ AccessTests.tests; SiteStateTests.tests; RecoveryStateTests.tests; WorkLoopTests.tests; VerdictTests.tests ]) argv

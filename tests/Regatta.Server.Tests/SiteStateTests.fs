@@ -21,14 +21,12 @@ let private apply applied : Input = fun state -> state.EventOf applied
 let private hearAt (addresses: Uri list) heard = just (SiteEvent.Hear(heard, ImmutableArray.CreateRange addresses))
 let private hear heard = hearAt [] heard
 let private restart: Input = fun state -> SiteEvent.Restart state.Own
-let private judge doubt = just (SiteEvent.Judge doubt)
 let private follow followed = just (SiteEvent.Follow(followed, true, true))
 
 /// The last state, and the effects of the last input.
 let private run (initial: SiteState) (inputs: Input list) =
     let step (state: SiteState, _) (input: Input) = state.Step(input state).ToTuple()
-    let started, effects = step (initial, SiteEffects.None) restart
-    List.fold step (fst (step (started, effects) (judge null)), effects) inputs
+    List.fold step (initial, SiteEffects.None) (restart :: inputs)
 
 let private after initial inputs = fst (run initial inputs)
 let private founder = SiteState(me, true, Nullable())
@@ -83,10 +81,6 @@ let private tables =
     let accepts, begins, waits = (true, false), (false, true), (false, false)
 
     [ "the founder accepts writes", founder, [], complete first, accepts
-      "a site that has started accepts no writes", founder, [ restart ], complete first, waits
-      "a site with a doubt accepts no writes", founder, [ restart; judge "refused" ], complete first, waits
-      "an epoch from the log does not end a doubt", follower, [ restart; apply forced ], complete forced, waits
-      "a doubt that has ended does not return", founder, [ judge "refused" ], complete first, accepts
       "the founder begins a recreated table", founder, [], incomplete first, begins
       "a replaced founder accepts no writes", founder, [ hear later ], complete first, waits
       "a follower site begins no table", follower, [], incomplete first, waits
@@ -109,7 +103,7 @@ let private tables =
     |> List.map (fun (name, initial, inputs, table, expected) ->
         testCase name (fun () ->
             let state = after initial inputs
-            Expect.equal (state.Accepts table, state.MustBegin table) expected "accepts, must begin"))
+            Expect.equal (state.Leads && state.HasBegun table, state.MustBegin table) expected "accepts, must begin"))
 
 let private upstreams =
     let relay = NamedSite(high, "relay")
@@ -149,22 +143,7 @@ let private actions =
         Expect.equal (read forced) ("Promote", Some me) "forced")
 
 let private proposals =
-    testCase "a proposed epoch follows all that the site knows" (fun () ->
-        Expect.equal ((after follower [ apply forced ]).EpochToAppoint high) (epoch 2 high me) "planned"
-        let state = after follower [ hear later ]
-        let year number = DateTimeOffset(number, 1, 1, 0, 0, 0, TimeSpan.Zero)
+    testCase "a handover takes the next epoch" (fun () ->
+        Expect.equal ((after follower [ apply forced ]).EpochToAppoint high) (epoch 2 high me) "the epoch")
 
-        for site, inTables, now, expected in
-            [ state, 1L, 2020, 3
-              state, 5L, 2020, 6
-              state, 5L, 2027, 365 * 86_400
-              state, 5L, 3000, 2_000_000_000
-              after recovered [], 0L, 2027, 1 ] do
-            Expect.equal (site.EpochToPromote(inTables, year now)) (epoch expected me me) $"forced in {now}")
-
-let private obstacle =
-    testCase "a failed takeover keeps the role and notes the reason" (fun () ->
-        let state, effects = run recovered [ just (SiteEvent.FailTakeover "why") ]
-        Expect.equal (state.Role, string state.TakeoverObstacle, effects) (SiteRole.Recovered, "why", SiteEffects.None) "the result")
-
-let tests = testList "Site state" (roles @ announcements @ tables @ upstreams @ [ handover; actions; proposals; obstacle ])
+let tests = testList "Site state" (roles @ announcements @ tables @ upstreams @ [ handover; actions; proposals ])

@@ -184,6 +184,14 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
         node.Launch(?more = more)
         node.Ready()
 
+    /// Starts a leader site while it cannot reach these nodes, so that it does not learn of their newer data.
+    member node.StartUnawareOf(others: Node list) =
+        task {
+            others |> List.iter _.Link.Close()
+            do! node.Start [ "--replication.start-wait"; "100ms" ]
+            others |> List.iter _.Reconnect()
+        }
+
     /// Cuts the link first, so other sites get nothing more. Then interrupts the node, or kills its process.
     member _.Stop() =
         task {

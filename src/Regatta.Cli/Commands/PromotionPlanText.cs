@@ -47,7 +47,7 @@ internal static class PromotionPlanText
     private static string Line(AskedSite site) => site switch
     {
         { Problem.Length: > 0 } => $"site {site.Name}: {site.Problem}; writes that exist only there will be discarded",
-        { Leads: true } => $"site {site.Name} answers and still accepts writes; without --force none of them is lost",
+        { Leads: true } => $"site {site.Name} answers and still leads; if it accepts writes, omit --force to lose none of them",
         _ => $"site {site.Name} answers",
     };
 

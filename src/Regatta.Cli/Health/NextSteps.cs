@@ -18,14 +18,14 @@ internal sealed class NextSteps(ConnectionHints connection)
     /// <param name="leaderSite">The leader site's health report, or null if the leader site is unknown.</param>
     public (string Advice, string Command) For(HealthFinding finding, SiteReport site, bool isHere, SiteReport? leaderSite)
     {
-        if (finding is { Kind: Kind.Diverged, Table: "" })
+        if (finding is { Kind: Kind.Diverged, Table: "" } && !site.Leads)
         {
             string there = leaderSite is { Endpoint.Length: > 0 } ? connection.ToSite(leaderSite.Endpoint) : "";
             return (
                 "If the leader site has lost its disks, stop it and promote another site. "
                     + "If it was rebuilt from a backup, empty this site's data directories except for join/. "
                     + "If it was restored from older copies, and all sites are to take its state, run this there",
-                $"regatta site promote --force --bump-revision 1 --dry-run{there}");
+                $"regatta site promote --force --dry-run{there}");
         }
 
         (string advice, string command) = finding.Kind switch
@@ -41,6 +41,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list"),
             Kind.DiskFailing => ("Check the node's disk. Replace it only if other nodes or sites have all its data", "node list"),
             Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
+            Kind.Diverged when finding.Table.Length == 0 => ("See what a promotion would do", "site promote --force --dry-run"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {UntrustedText.Argument(finding.Table)} --dry-run"),
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.StandbyUnreachable => ("Check firewalls and replication.advertise-address", "node config"),

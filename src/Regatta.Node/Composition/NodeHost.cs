@@ -22,7 +22,6 @@ using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Joining;
-using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
@@ -178,14 +177,12 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddWithHttp<ReleaseChecks>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
             .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.OfEnvironment, options.ReleaseHostFilter()))
             .AddSingleton(environment.Schemas)
-            .Add<LoopFailure>().AddSingleton(_settings).AddSingleton(loggers)
+            .Add<LoopFailure>().Add<FailingLoops>().AddSingleton(_settings).AddSingleton(loggers)
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)
             .AddLoop<AccessControl>(control => token => certificates.Revoked.RunAsync(control, token))
-            .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel)
-            // Start this loop after the ports, because promoting this site needs the address of this node's replication port.
-            .AddLoop<RecoveredSite>(static site => site.RunAsync);
+            .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel);
         return builder.Build();
     }
 

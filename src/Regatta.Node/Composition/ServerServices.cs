@@ -62,12 +62,13 @@ internal static class ServerServices
         .AddJoining(options)
         .AddRelays()
         .AddWitnesses()
+        .AddPromotions()
         .AddData()
         .AddAdministration(options)
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .Add<TablesStart>().Add<GroupLeaders>().Add<AnnouncementStore>().Add<SiteLease>()
+        .Add<TablesStart>().Add<GroupLeaders>().Add<AnnouncementStore>().Add<SiteLease>().Add<WriteGate>()
         .AddSingleton(static parts => new ServedTables
         {
             CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup),
@@ -88,26 +89,26 @@ internal static class ServerServices
             (IEnumerable<KeyValuePair<long, string>> nodes) => SecurityRules.ProblemsWith(options, nodes).FirstOrDefault()));
 
     private static IServiceCollection AddSites(this IServiceCollection services) => services
-        .Add<EpochGossip>().Add<TableEpochs>().Add<SiteFollower>().Add<SiteFollowing>().Add<LeaderSiteSnapshots>()
+        .Add<EpochGossip>().Add<TableMarkers>().Add<SiteFollower>().Add<SiteFollowing>().Add<LeaderSiteSnapshots>()
         .Add<TableFeeds>().Add<FollowerRequests>().Add<HistoryBreaks>().Add<TableArrivals>().Add<RevokingSnapshots>()
         .Add<PeerProbe>().Add<LeaderSiteProbe>().Add<WatermarkCollector>().Add<FreshnessProbes>()
         .Add<FollowerStreams>().Add<SharedFeeds>().Add<SnapshotCompression>().Add<WatermarkRounds>()
-        .Add<GoLeaderSite>().Add<GoCatalogue>().Add<RoundTrips>().Add<StartCheck>().Add<StoredRefusals>()
+        .Add<GoLeaderSite>().Add<GoCatalogue>().Add<RoundTrips>()
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>
         {
             (SiteLeadership leadership, LeaderSiteProbe probe) = (parts.Get<SiteLeadership>(), parts.Get<LeaderSiteProbe>());
             TableCatalogue catalogue = parts.Get<TableCatalogue>();
             return new Freshness(
-                leadership.Accepts, () => leadership.Leads ? null : probe, () => !catalogue.FollowsGoRegatta, () => leadership.Latest,
-                parts.Get<TimeProvider>());
+                parts.Get<WriteGate>().CanWrite, () => leadership.Leads ? null : probe, () => !catalogue.FollowsGoRegatta,
+                () => leadership.Latest, parts.Get<TimeProvider>());
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
         .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync)
         .Add<GossipRounds>().Add<SiteProbe>().Add<StandbyMonitor>().Add<SuccessorCheck>()
         .AddLoop<StandbyMonitor>(static monitor => monitor.RunAsync)
         .AddLoop<GossipRounds>(static gossip => gossip.RunAsync)
-        .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
+        .AddLoop<TableMarkers>(static markers => markers.RunAsync)
         .AddLoop<WatermarkRounds>(static rounds => rounds.RunAsync);
 
     private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
@@ -164,6 +165,11 @@ internal static class ServerServices
         .AddLoop<LeaseRenewal>(static renewal => renewal.RunAsync)
         .AddLoop<WitnessChanges>(static changes => changes.RunAsync);
 
+    private static IServiceCollection AddPromotions(this IServiceCollection services) => services
+        .Add<Promotion>().Add<PromotionChecks>().Add<Handover>().Add<Appointment>().Add<EpochWriter>().Add<EpochConflicts>()
+        .Add<RecoveryDriver>().Add<StartupCheck>().Add<SiteSurvey>()
+        .Add<SiteInventory>().Add<PromotionCatchUp>().Add<GoHandover>().Add<GoComparison>();
+
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .Add<Router>().Add<Sessions>().Add<CatchUp>().Add<FollowerHistoryCheck>().Add<HotKeys>().Add<Traffic>()
         .Add<WritePipeline>().Add<LocalWrites>().Add<ForwardedWrites>().Add<GoWrites>().Add<WriteOrigins>()
@@ -190,15 +196,14 @@ internal static class ServerServices
     {
         services
             .Add<ForwardedTableChanges>()
-            .Add<TableAdmin>().Add<TableMaintenance>().Add<Promotion>().Add<RecoveredSite>().Add<PeerRequests>()
-            .Add<SiteInventory>().Add<PromotionCatchUp>().Add<GoHandover>().Add<GoComparison>()
+            .Add<TableAdmin>().Add<TableMaintenance>().Add<PeerRequests>()
             .Add<Readiness>().Add<NodeStatus>().Add<SiteReports>().Add<NodeTables>().Add<TableCopies>().Add<TableRestores>()
             .Add<StagedRestores>().Add<HiddenTables>().Add<TableRetirement>()
             .Add<TablePositions>().Add<RevisionSites>().Add<RecentMetrics>().Add<ElectionLog>().Add<Timeline>()
             .Add<HealthCheck>().Add<ClockSkew>().Add<LatestReports>()
             .Add<SiteReporter>().Add<PeerReports>().Add<UpstreamReports>().Add<DownstreamReports>()
             .Add<PurgeAdmin>().Add<TablePurger>().Add<NodeRemnants>()
-            .Add<SiteCheck>()
+            .Add<SiteCheck>().Add<LeadershipCheck>()
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(static parts => parts.Create<LocalTerms>(parts.Get<SiteLeadership>().Site))
             .AddSingleton(parts => parts.Create<NodeProgress>(options.Groups.ElectionTimeout)).Add<ProgressMonitor>()

@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Regatta.Server;
 
 namespace Regatta.Node.Composition;
 
@@ -39,7 +40,8 @@ internal static class ServiceCollections
     /// </summary>
     public static IServiceCollection AddLoop<T>(this IServiceCollection services, Func<T, Func<CancellationToken, Task>> loop)
         where T : notnull => services.AddSingleton<IHostedService>(
-            parts => new Loop(typeof(T).Name, token => loop(parts.Get<T>())(token), parts.Get<LoopFailure>()));
+            parts => new Loop(
+                typeof(T).Name, token => loop(parts.Get<T>())(token), parts.Get<FailingLoops>(), parts.Get<LoopFailure>()));
 
     /// <summary>A hosted service that runs one step of the node's startup. Later services start after it has completed.</summary>
     private sealed class StartStep(Func<CancellationToken, Task> step) : IHostedService
@@ -50,14 +52,15 @@ internal static class ServiceCollections
     }
 
     /// <summary>A hosted service that runs a background task until the node stops, and then waits for it to end.</summary>
-    private sealed class Loop(string name, Func<CancellationToken, Task> run, LoopFailure failure) : IHostedService, IDisposable
+    private sealed class Loop(string name, Func<CancellationToken, Task> run, FailingLoops health, LoopFailure failure)
+        : IHostedService, IDisposable
     {
         private readonly CancellationTokenSource _stopping = new();
         private Task _running = Task.CompletedTask;
 
         public Task StartAsync(CancellationToken cancellationToken)
         {
-            _running = SuperviseAsync(run(_stopping.Token));
+            _running = SuperviseAsync(health.RunAsync(name, () => run(_stopping.Token)));
             return Task.CompletedTask;
         }
 

@@ -22,7 +22,7 @@ namespace Regatta.Node.Startup;
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteLeadership leadership, GossipRounds gossip, HiddenTables hidden, NodeOptions options, StartProgress progress,
-    HistoryBreaks breaks, StartCheck check, ILogger<TablesStart> logger)
+    StartupCheck check, ILogger<TablesStart> logger)
 {
     /// <summary>
     /// Opens the tables. A table that cannot be opened is recorded as a fault and does not fail the startup. Without a quorum, the node
@@ -59,7 +59,7 @@ internal sealed partial class TablesStart(
                 served.IsProvisional = false;
             }
 
-            await WorkLoop.RunAllAsync([reconciler.RunAsync, check.RunAsync, breaks.RunAsync], cancellationToken);
+            await WorkLoop.RunAllAsync([reconciler.RunAsync, check.RunAsync], cancellationToken);
         }
         finally
         {
@@ -77,8 +77,6 @@ internal sealed partial class TablesStart(
         // same id as one of those groups.
         await reconciler.PassAsync(cancellationToken);
         progress.Say(WaitsForMajority);
-        // If this fails, StartCheck holds writes and tries again.
-        _ = await breaks.RecordLostWritesAsync(cancellationToken);
         if (leadership.Leads)
             await CreateNamedAsync(cancellationToken);
         progress.Say("opening the tables");
@@ -89,7 +87,7 @@ internal sealed partial class TablesStart(
             directory.Admit();
         if (options.TablesEnabled && leadership.Leads)
             await hidden.GiveUpAtStartAsync(cancellationToken);
-        check.EndIfNeedless();
+        await check.BeginAsync(cancellationToken);
     }
 
     /// <summary>

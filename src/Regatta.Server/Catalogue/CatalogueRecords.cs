@@ -38,25 +38,6 @@ internal sealed record TableImport(string Source, long Finished);
 /// <param name="Revision">The table's last revision, as seen by the node that deleted it.</param>
 internal sealed record DeletedRecord(int Format, long Revision);
 
-/// <summary>
-/// Records in the catalogue that a leader site was lost. The lost site might have had tables and revisions that this site never saw.
-/// </summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
-/// <param name="ClockOffset">
-/// The sum of all <c>--bump-revision</c> values that operators have given. A history break derives its revision from the clock plus this
-/// offset. See <see cref="Core.HistoryBreak.Above"/>.
-/// </param>
-/// <param name="Bump">The <c>--bump-revision</c> value given for the most recent recovery.</param>
-/// <param name="Floors">The history breaks that this recovery requires. Null for a forced promotion, whose epoch requires them.</param>
-internal sealed record RecoveryRecord(
-    int Format, long ClockOffset, long Bump,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] BreakFloors? Floors = null);
-
-/// <summary>For each table older than a recovery: the revision that its history break must reach before it accepts writes.</summary>
-/// <param name="Default">The floor that the clock gives. It also covers tables that the recovering node could not open.</param>
-/// <param name="Tables">The floors of the tables whose last break was ahead of that clock, by incarnation number.</param>
-internal sealed record BreakFloors(long Default, Dictionary<long, long> Tables);
-
 /// <summary>The catalogue record of a restore in progress, stored at the key <c>restore/NAME</c>.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>

@@ -107,11 +107,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Removes a table from the catalogue without deleting its data, like <see cref="ForgetAsync"/>. If the catalogue has changed since
-    /// revision <c>seen</c>, nothing is removed and the result's <c>IsApplied</c> is false.
+    /// Removes a table from the catalogue without deleting its data, like <see cref="CreateForgetCommand"/>. If the catalogue has changed
+    /// since revision <c>seen</c>, nothing is removed and the result's <c>IsApplied</c> is false.
     /// </summary>
     public ValueTask<ProposalOutcome> ForgetShardAsync(long seen, CatalogueTable table, CancellationToken cancellationToken) =>
-        Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [Forgetting(table, revision: 0)]), cancellationToken);
+        Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [CreateForgetCommand(table, revision: 0)]), cancellationToken);
 
     /// <summary>
     /// Returns the highest revision that a deleted table with this name is known to have reached. Returns null only if no such table can
@@ -123,7 +123,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
         // No deletion is recorded. But if writes were ever lost, as in a forced promotion, a table with this name might have been lost with
         // them. Its revision is unknown, so return 0.
-        return Recovery is not null ? 0 : null;
+        return RecoveryRevision > 0 ? 0 : null;
     }
 
     /// <summary>Whether a table of that name was ever deleted.</summary>
@@ -144,67 +144,33 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// The sum of the <c>--bump-revision</c> values of all forced promotions so far. To choose the revision to jump to, a history break
     /// converts the current time to a revision and adds this offset.
     /// </summary>
-    public long ClockOffset => Recovery?.ClockOffset ?? 0;
+    public long ClockOffset => Recovery.ClockOffset;
 
     /// <summary>The extra amount by which the latest forced promotion advances revisions, as set with <c>--bump-revision</c>.</summary>
-    public long Bump => Recovery?.Bump ?? 0;
+    public long Bump => Recovery.Bump;
 
-    /// <summary>
-    /// The catalogue revision at which a loss of writes was last recorded (see <see cref="NoteRecovery"/>), or 0 if none was.
-    /// </summary>
+    /// <summary>The revision at which <see cref="Recovery"/> was written, or 0 if there has been no recovery.</summary>
     public long RecoveryRevision =>
         Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
-    /// <summary>
-    /// Builds the catalogue write that records that the leader site has lost writes. Tables created afterwards start with a history break.
-    /// </summary>
-    /// <param name="bump">How many extra revisions to add to the revision that each later history break jumps to.</param>
-    public PutCommand NoteRecovery(long bump, BreakFloors? floors = null) => new(
-        CatalogueKeys.Recovery,
-        CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, ClockOffset + bump, bump, floors)),
-        WantPrevious: false);
+    /// <summary>The record of the latest recovery, or an empty one.</summary>
+    public RecoveryRecord Recovery => Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: true) is { Found: true } read
+        ? CatalogueRecords.DecodeRecovery(read.Value.Span)
+        : new RecoveryRecord(CatalogueRecords.CurrentFormat, ClockOffset: 0, Bump: 0);
 
     /// <summary>
-    /// Returns the revision that a table's history break must have reached because of the latest recovery, or 0 if that recovery requires
-    /// none. Cheap enough for every write.
+    /// Returns the revision that the latest recovery requires a table's history break to reach, or 0. Null if no recovery is newer than
+    /// the table. Cheap enough for every write.
     /// </summary>
-    public long BreakFloor(Incarnation table)
+    public long? FindBreakFloor(Incarnation table)
     {
         CataloguePlace version = Place;
         ParsedFloors parsed = _floors is { } cached && cached.Version == version
             ? cached
-            : _floors = new ParsedFloors(version, Recovery?.Floors, RecoveryRevision);
-        return parsed.Floors is { } floors && CatalogueKeys.RevisionOf(table.Number) < parsed.RecoveryRevision
-            ? floors.Tables.GetValueOrDefault(table.Number, floors.Default)
-            : 0;
-    }
-
-    /// <summary>
-    /// Records a promotion by starting a new site epoch. For a forced promotion, the same write also records that a leader site was lost.
-    /// <see cref="ReplicatedResult.IsApplied"/> is false if a later epoch has already begun.
-    /// </summary>
-    /// <param name="bump">
-    /// The <c>--bump-revision</c> of a forced promotion. From now on, it is added to the revision that each history break jumps to.
-    /// </param>
-    /// <param name="more">Additional writes to apply atomically with a forced promotion.</param>
-    /// <param name="validate">Throws to abort a forced promotion. The catalogue does not change between this call and the epoch.</param>
-    public async ValueTask<ProposalOutcome> BeginEpochAsync(
-        SiteEpoch epoch, long bump, PutCommand[] more, Action? validate, CancellationToken cancellationToken)
-    {
-        EpochCommand begin = new(epoch, Incarnation) { Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) };
-        while (true)
-        {
-            long revision = Group.Reader.Revision;
-            if (!epoch.IsForced || epoch <= Epoch)
-                return await Group.ProposeAsync(begin, cancellationToken);
-            validate?.Invoke();
-            ProposalOutcome outcome = await Group.ProposeAsync(
-                new ReplicatedBatch(Incarnation, revision, [begin, NoteRecovery(bump), .. more]), cancellationToken);
-            // The batch applies only if the catalogue is still at the revision read above. Retry if changes replicated from the former
-            // leader site have advanced it.
-            if (outcome.Result is not ReplicatedResult { IsApplied: false })
-                return outcome;
-        }
+            : _floors = new ParsedFloors(version, Recovery.Floors, RecoveryRevision);
+        return CatalogueKeys.RevisionOf(table.Number) < parsed.RecoveryRevision
+            ? parsed.Floors?.Tables.GetValueOrDefault(table.Number, parsed.Floors.Default) ?? 0
+            : null;
     }
 
     /// <summary>
@@ -221,8 +187,19 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// removed, because one of those tables might be the last full copy of the data.
     /// </remarks>
     /// <param name="revision">The table's highest known revision.</param>
-    public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
-        Group.ProposeAsync(Forgetting(table, revision), cancellationToken);
+    public TxnCommand CreateForgetCommand(CatalogueTable table, long revision)
+    {
+        List<long> lineage = [table.GroupId];
+        // Collect the table that this one replaced, then its predecessor, and so on. One pass in descending order finds them all, because a
+        // table always has a higher group id than its predecessor.
+        foreach (long groupId in Read().Dropped.OrderDescending())
+        {
+            if (FindTombstone(groupId)?.ReplacedBy == lineage[^1])
+                lineage.Add(groupId);
+        }
+
+        return Removal(table, revision, lineage.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))));
+    }
 
     /// <summary>
     /// Starts a restore by creating a new table on all nodes, hidden from clients. The table's Raft group id is derived from the revision
@@ -410,24 +387,6 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             ? (revision, Group.Reader.ReadChain(revision).Chain)
             : default;
         return _siteNodes is { } cached && cached.State == state ? cached : _siteNodes = new ParsedSiteNodes(state, Read(AllSiteNodes));
-    }
-
-    private RecoveryRecord? Recovery => Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: true) is { Found: true } read
-        ? CatalogueRecords.DecodeRecovery(read.Value.Span)
-        : null;
-
-    private TxnCommand Forgetting(CatalogueTable table, long revision)
-    {
-        List<long> line = [table.GroupId];
-        // Collect the table that this one replaced, then its predecessor, and so on. One pass in descending order finds them all, because a
-        // table always has a higher group id than its predecessor.
-        foreach (long groupId in Read().Dropped.OrderDescending())
-        {
-            if (FindTombstone(groupId)?.ReplacedBy == line[^1])
-                line.Add(groupId);
-        }
-
-        return Removal(table, revision, line.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))));
     }
 
     /// <summary>

@@ -21,7 +21,7 @@ namespace Regatta.Server.Operations;
 /// </summary>
 internal sealed class PurgeAdmin(
     Authorizer access, AccessControl control, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
-    SiteLeadership leadership, SiteReports reports, RevisionSites revisions, CallDeadlines deadlines)
+    WriteGate gate, SiteReports reports, RevisionSites revisions, CallDeadlines deadlines)
 {
     private static readonly ServerError Elsewhere =
         ServerError.Precondition(
@@ -33,8 +33,8 @@ internal sealed class PurgeAdmin(
         call.AuditDetail = $"through revision {request.Through}{(request.DryRun ? ", dry run" : "")}";
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
-        leadership.ThrowIfHeld();
-        if (!leadership.Leads)
+        gate.ThrowIfHoldingWrites();
+        if (!gate.IsLeaderSite)
             throw Elsewhere.ToException();
         using CallDeadline deadline = deadlines.Start(call);
         while (true)
@@ -67,7 +67,7 @@ internal sealed class PurgeAdmin(
         (string name, CatalogueState state) = (request.Table, catalogue.Read());
         ServedTable? table = !state.Has(name) && catalogue.HasDeleted(name) ? null : served.Get(ByteString.CopyFromUtf8(name));
         if (table is not null)
-            await leadership.Writable(table).Group.BarrierBeforeWriteAsync(deadline);
+            await gate.GetWritable(table).Group.BarrierBeforeWriteAsync(deadline);
         if (table is { Group.Reader.Staging.IsStaged: true }
             || state.Groups.Any(other => other.FinalName != name && StagedName.TableOf(other.FinalName) == name))
         {
@@ -97,7 +97,7 @@ internal sealed class PurgeAdmin(
 
     private async Task<bool> TryWriteAsync(TxnCommand order, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
         return outcome.Result is TxnResult written ? written.Succeeded : throw Failures.Proposal(outcome, deadline);
     }
 

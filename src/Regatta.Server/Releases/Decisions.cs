@@ -16,7 +16,7 @@ namespace Regatta.Server.Releases;
 /// that says what each ring should contain. Runs on any node of the leader site. Thread-safe.
 /// </summary>
 internal sealed partial class Decisions(
-    StagedTables staged, ServedTables served, SiteLeadership leadership, TableReconciler reconciler,
+    StagedTables staged, ServedTables served, WriteGate gate, TableReconciler reconciler,
     TimeProvider time, ILogger<Decisions> logger)
 {
     /// <summary>Raised when this node has committed a change to a table's release state.</summary>
@@ -56,7 +56,7 @@ internal sealed partial class Decisions(
     /// </summary>
     public async Task RecoverAsync(ServedTable table, CallDeadline deadline)
     {
-        await leadership.Writable(table).Group.BarrierBeforeWriteAsync(deadline);
+        await gate.GetWritable(table).Group.BarrierBeforeWriteAsync(deadline);
         while (staged.DecisionOf(table) is { } decision && decision.NeedsRecovery(table.Group.Reader)
             && !RingTables.IsBeingRemoved(table, decision))
         {
@@ -79,7 +79,7 @@ internal sealed partial class Decisions(
         await reconciler.CatchUpAsync(deadline);
         ServedTable[] rings = [.. staged.NamedAfter(table)];
         foreach (ServedTable ring in rings)
-            await leadership.Writable(ring).Group.BarrierBeforeWriteAsync(deadline);
+            await gate.GetWritable(ring).Group.BarrierBeforeWriteAsync(deadline);
         return rings;
     }
 
@@ -116,7 +116,7 @@ internal sealed partial class Decisions(
     private async Task<bool> TryCommitAsync(ServedTable table, NextDecision next, CallDeadline deadline)
     {
         ProposalOutcome outcome =
-            await leadership.ConfirmAsync(leadership.Writable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token), deadline);
+            await gate.ConfirmAsync(gate.GetWritable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw Failures.Proposal(outcome, deadline);
         if (!result.IsApplied)

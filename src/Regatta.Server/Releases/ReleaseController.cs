@@ -21,7 +21,7 @@ namespace Regatta.Server.Releases;
 /// </summary>
 internal sealed partial class ReleaseController(
     StagedTables staged, ServedTables served, Decisions decisions, RingUpdates rings, SiteReports reports, ReleaseChecks checks,
-    SitePlacements placements, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
+    SitePlacements placements, WriteGate gate, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
     ReleaseQueries queries, WebhookClient webhooks, ILogger<ReleaseController> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -46,7 +46,7 @@ internal sealed partial class ReleaseController(
             _loops.Add(table, Task.Run(() => DriveAsync(table, stopping), CancellationToken.None));
         // Prefetch the sites' health reports on every node of the leader site. Any node can then tell which sites have received a release,
         // without waiting for other nodes.
-        if (leadership.Leads && staged.All.Any())
+        if (gate.IsLeaderSite && staged.All.Any())
             await reports.FetchAsync(stopping);
         await Task.WhenAll([.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => AssistAsync(table, stopping))]);
         return Interval;
@@ -58,7 +58,7 @@ internal sealed partial class ReleaseController(
     /// </summary>
     private async Task AssistAsync(ServedTable table, CancellationToken stopping)
     {
-        if (Leads(table) || !leadership.Accepts(table) || staged.DecisionOf(table) is not { } decision
+        if (Leads(table) || !gate.CanWrite(table) || staged.DecisionOf(table) is not { } decision
             || decision.Rings.All(ring => staged.FindRing(table, ring)?.Group.LeaderNodeId != options.RaftNodeId))
             return;
         using TimeLimit limit = new(Interval, time, stopping);
@@ -66,7 +66,7 @@ internal sealed partial class ReleaseController(
     }
 
     private bool Leads(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.Staging.IsStaged
-        && table.Group.LeaderNodeId == options.RaftNodeId && leadership.Accepts(table);
+        && table.Group.LeaderNodeId == options.RaftNodeId && gate.CanWrite(table);
 
     /// <summary>
     /// Runs one table's control loop for one Raft term. Each new term restarts the bake timer, because this node might have missed signs of

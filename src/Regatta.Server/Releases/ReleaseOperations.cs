@@ -21,7 +21,7 @@ namespace Regatta.Server.Releases;
 /// </summary>
 internal sealed class ReleaseOperations(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
-    DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
+    DraftComparison drafts, ReleaseQueries queries, WriteGate gate, ReleaseAdmission admission, ReleaseChecks checks,
     StagedRestores restores, TableCatalogue catalogue, Authorizer authorizer, ISchemaEvaluator evaluator, TimeProvider time)
 {
     // Not shared with the drafts, so that a reader's dry runs cannot delay a hotfix.
@@ -233,7 +233,7 @@ internal sealed class ReleaseOperations(
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =
-            await leadership.ConfirmAsync(leadership.Writable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
+            await gate.ConfirmAsync(gate.GetWritable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
         if (outcome.Failure != GroupFailure.DiskFull)
             return outcome.Result is TxnResult written ? (written.Revision, false) : throw Failures.Proposal(outcome, deadline);
         await draft.Group.BarrierBeforeWriteAsync(deadline);

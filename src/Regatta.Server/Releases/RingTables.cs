@@ -21,7 +21,7 @@ namespace Regatta.Server.Releases;
 /// </summary>
 internal sealed partial class RingTables(
     StagedTables staged, ServedTables served, Decisions decisions, TableCatalogue catalogue, HiddenTables copies, IGroupHost groups,
-    HistoryBreaks breaks, SiteLeadership leadership, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
+    HistoryBreaks breaks, WriteGate gate, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
     TableRetirement retirement, ILogger<RingTables> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -41,7 +41,7 @@ internal sealed partial class RingTables(
         IEnumerable<ServedTable> withRings = tables.Tables.Where(static table => StagedName.IsRing(table.Name))
             .Select(ring => tables.Find(StagedName.TableOf(ring.Name))).OfType<ServedTable>();
         foreach (ServedTable table in staged.All.Union(withRings)
-            .Where(table => table.Group.LeaderNodeId == options.RaftNodeId && leadership.Accepts(table)))
+            .Where(table => table.Group.LeaderNodeId == options.RaftNodeId && gate.CanWrite(table)))
         {
             using CallDeadline deadline = deadlines.StartUnlimited(stopping);
             try

@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases;
 /// Updates each ring's copy of a staged table to the content that the table's release state assigns to that ring. Runs on any node of the
 /// leader site. Thread-safe.
 /// </summary>
-internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership, TimeProvider time)
+internal sealed class RingUpdates(StagedTables staged, WriteGate gate, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan HeadStart = TimeSpan.FromSeconds(2);
@@ -119,7 +119,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
     {
         using StagedView view = StagedTables.Open(table);
         if (view.ReadDecision() is not { } decision || decision.Rings.FirstOrDefault(one => one.Name == name) is not { } target
-            || staged.FindRing(table, target) is not { } ring || !leadership.Accepts(ring))
+            || staged.FindRing(table, target) is not { } ring || !gate.CanWrite(ring))
             return default;
         using StagedView held = StagedTables.Open(ring);
         return (ring, RingCommands.Update(view, decision, target, held, time.GetUtcNow()));

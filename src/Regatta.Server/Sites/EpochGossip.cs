@@ -26,7 +26,8 @@ namespace Regatta.Server.Sites;
 /// </remarks>
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
-    PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, SiteLease lease, ILogger<EpochGossip> logger)
+    PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, SiteLease lease, EpochConflicts conflicts,
+    ILogger<EpochGossip> logger)
 {
     // This node asks the leader site to record its address in the catalogue. If the record is still missing after this many answered
     // requests, the node assumes a refusal and retries less often.
@@ -328,11 +329,14 @@ internal sealed partial class EpochGossip(
     /// witness set, even if it removes all witnesses. So an epoch that comes with an older version than ours must be rejected.
     /// </summary>
     /// <returns>The reason to reject the epoch, or null if there is none.</returns>
-    private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs) =>
-        epoch > leadership.Latest && lease.IsInForce && (theirs.Witnesses ?? new()).IsOlderThan(lease.Record.Set)
-            ? "it was promoted without knowing of the witnesses. To make it follow, run "
-                + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site"
-            : null;
+    private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs)
+    {
+        const string Reason = $"was promoted without knowing of the witnesses. To make it follow, {EpochConflicts.Advice}";
+        if (epoch <= leadership.Latest || !lease.IsInForce || !(theirs.Witnesses ?? new()).IsOlderThan(lease.Record.Set))
+            return null;
+        conflicts.Record($"site {catalogue.NameOf(epoch.Site)} {Reason}", epoch.Number);
+        return $"it {Reason}";
+    }
 
     private void Doubt(SiteEpoch epoch, string reason)
     {

@@ -27,15 +27,6 @@ internal abstract record SiteEvent
     /// <param name="Addresses">Replication URLs of that epoch's leader site. Empty if unknown.</param>
     public sealed record Hear(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
 
-    /// <summary>
-    /// The startup check for a newer leader site has produced a result. <c>Doubt</c> is the reason why writes must still wait, or null if
-    /// the check has ended for good.
-    /// </summary>
-    public sealed record Judge(string? Doubt) : SiteEvent;
-
-    /// <summary>This site was rebuilt with <c>regatta site recover</c>, and its attempt to promote itself has failed.</summary>
-    public sealed record FailTakeover(string Reason) : SiteEvent;
-
     /// <summary>The node has chosen its upstream: a relay, or null for the leader site.</summary>
     public sealed record Choose(NamedSite? Relay) : SiteEvent;
 

@@ -1,10 +1,6 @@
-using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.RaftLog;
-using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
-using Regatta.Tables;
 
 namespace Regatta.Server.Sites;
 
@@ -17,17 +13,15 @@ internal sealed partial class SiteLeadership
     private readonly Lock _gate = new();
     private readonly TableCatalogue _catalogue;
     private readonly AnnouncementStore _announcements;
-    private readonly SiteLease _lease;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
     private volatile SiteState _state;
     private long _epochBegan;
 
     public SiteLeadership(
-        SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, SiteLease lease, TimeProvider time,
-        ILogger<SiteLeadership> logger)
+        SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, TimeProvider time, ILogger<SiteLeadership> logger)
     {
-        (_state, _catalogue, _announcements, _lease, _time, _logger) = (initial, catalogue, announcements, lease, time, logger);
+        (_state, _catalogue, _announcements, _time, _logger) = (initial, catalogue, announcements, time, logger);
         Step(new SiteEvent.Restart(catalogue.Epoch));
         if (announcements.Stored is { } stored)
             Step(AnnouncementStore.EventOf(stored));
@@ -41,7 +35,7 @@ internal sealed partial class SiteLeadership
 
     /// <summary>
     /// Raised when the site's role, an epoch or the leader site's addresses change. Also raised when the witnesses grant a lease, and when
-    /// the startup check for a newer leader site has a new result.
+    /// the startup check ends.
     /// </summary>
     public Signal Changed { get; } = new();
 
@@ -67,25 +61,6 @@ internal sealed partial class SiteLeadership
 
     public Upstream Upstream => _state.Upstream;
 
-    /// <summary>
-    /// The error to return while this leader site has suspended writes, otherwise null. Writes are suspended while a newly started node
-    /// checks whether another site was promoted, and while the site lacks a lease from its witnesses.
-    /// </summary>
-    public ServerError? Held => Current is { Leads: true } state && (state.Doubt ?? (_lease.Covers(state.Own) ? null : Unleased)) is { } why
-        ? ServerError.NotLeaderSite with { Message = $"the leader site is {why}; {Failures.NothingHappened}" }
-        : null;
-
-    private string Unleased => _lease.HasMissedWitnesses
-        ? $"holding writes, because {SiteLease.Missed}"
-        : "waiting for a majority of its witnesses (see `regatta status`)";
-
-    /// <inheritdoc cref="SiteState.Accepts"/>
-    public bool Accepts(ServedTable table) =>
-        Current is var state && state.Accepts(ProgressOf(table)) && _lease.Covers(state.Own) && !LacksBreak(table);
-
-    /// <summary>Whether the table refuses writes, because it has not had the history break that the latest recovery requires.</summary>
-    public bool LacksBreak(ServedTable table) => table.Group.Reader.Break.Revision < _catalogue.BreakFloor(table.Incarnation);
-
     /// <inheritdoc cref="SiteState.HasBegun"/>
     public bool HasBegun(ServedTable table) => Current.HasBegun(ProgressOf(table));
 
@@ -94,9 +69,6 @@ internal sealed partial class SiteLeadership
     /// the table to change.
     /// </summary>
     public bool HasBegun(ServedTable table, NextChange next) => HasBegun(table) || HasBegun(table.WatchedBy(next));
-
-    /// <inheritdoc cref="SiteState.MustBegin"/>
-    public bool MustBegin(ServedTable table) => Current.MustBegin(ProgressOf(table) with { IsErased = table.Group.Reader.IsErased });
 
     /// <inheritdoc cref="SiteState.IsNew"/>
     public bool IsNew(ServedTable table) => Current.IsNew(ProgressOf(table));
@@ -118,47 +90,6 @@ internal sealed partial class SiteLeadership
         _ => false,
     };
 
-    /// <summary>Returns the table if this site accepts writes to it.</summary>
-    /// <exception cref="ServerException">This site does not accept writes to the table (<see cref="ErrorKind.NotLeaderSite"/>).</exception>
-    public ServedTable Writable(ServedTable table) =>
-        Accepts(table) ? table : throw (Held ?? AwaitedBreak(table) ?? ServerError.NotLeaderSite).ToException();
-
-    /// <summary>Throws if this leader site has suspended writes. Call this before changing the catalogue for a client.</summary>
-    /// <exception cref="ServerException">See <see cref="Held"/>.</exception>
-    public void ThrowIfHeld()
-    {
-        if (Held is { } held)
-            throw held.ToException();
-    }
-
-    /// <summary>
-    /// Awaits a client's write, then checks that this site still holds its lease from the witnesses. If the lease has expired and is not
-    /// renewed in time, the outcome is unknown, because another site might have been promoted without the write.
-    /// </summary>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    public async ValueTask<ProposalOutcome> ConfirmAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
-    {
-        ProposalOutcome outcome = await proposal;
-        return outcome.Result is null or NotLeadingResult || await HoldsLeaseAsync(deadline)
-            ? outcome
-            : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease (its witnesses' permission to "
-                + "accept writes)");
-    }
-
-    /// <summary>
-    /// Advances a table from revision 0 to 1, because etcd treats revision 0 as "not set". Does nothing unless this site accepts writes to
-    /// the table. If several nodes do this at once, the revision still advances only once.
-    /// </summary>
-    public async ValueTask TakeFirstRevisionAsync(ServedTable table, CallDeadline deadline)
-    {
-        if (table.Group.Reader.Revision > 0 || !Accepts(table))
-            return;
-        ProposalOutcome outcome = await table.Group.ProposeAsync(
-            new ReplicatedBatch(table.Incarnation, 0, [new DummyCommand()]), deadline.Token);
-        if (outcome.Result is null)
-            throw Failures.Proposal(outcome, deadline);
-    }
-
     /// <summary>Applies an event to the site's state machine.</summary>
     public void Report(SiteEvent happened)
     {
@@ -169,31 +100,8 @@ internal sealed partial class SiteLeadership
         }
     }
 
-    private static TableProgress ProgressOf(ServedTable table) =>
+    public static TableProgress ProgressOf(ServedTable table) =>
         new(table.Group.Reader.Epoch, table.HasArrived, CatalogueKeys.EpochOf(table.Incarnation.Number));
-
-    private ServerError? AwaitedBreak(ServedTable table) => Leads && LacksBreak(table)
-        ? ServerError.NotLeaderSite with
-        {
-            Message = $"table '{table.Name}' is waiting for its history break (see `regatta status`); {Failures.NothingHappened}",
-        }
-        : null;
-
-    private async ValueTask<bool> HoldsLeaseAsync(CallDeadline deadline)
-    {
-        try
-        {
-            if (_lease.IsValid)
-                return true;
-            await Changed.UntilAsync(() => _lease.IsValid || !Leads, _time, deadline.Token);
-            return _lease.IsValid && Leads;
-        }
-        catch (Exception e) when (e is OperationCanceledException or TableClosedException)
-        {
-            // The client's write is already committed, so do not rethrow: the client would be told that nothing was written.
-            return e is TableClosedException && _lease.WasValid;
-        }
-    }
 
     private SiteState CatchUp()
     {

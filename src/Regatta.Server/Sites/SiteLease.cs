@@ -16,8 +16,7 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     /// <summary>The message that tells the operator what to do when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string Missed =
         "this site is out of date: it never received the change that set up witnesses, and may also lack recent writes. "
-            + "To keep those writes, run `regatta site promote --force --bump-revision 1` at a site that has them "
-            + "(use another number if you have just used 1). "
+            + "To keep those writes, run `regatta site promote --force` at a site that has them. "
             + "To discard them, promote this site with `regatta site promote --force --without-witnesses`";
 
     /// <summary>

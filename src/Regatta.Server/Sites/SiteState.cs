@@ -26,18 +26,8 @@ internal enum SiteRole
 /// The state machine for a site's role, epoch and upstream, as seen by one node. It is immutable, does no I/O, and reads no clock.
 /// </summary>
 /// <remarks>
-/// <para>A site accepts writes to a table (<see cref="Accepts"/>) when all of this holds:</para>
-/// <list type="number">
-/// <item>The catalogue's epoch names this site as the leader site. In epoch 0, that is the site that was created first.</item>
-/// <item>The node has not heard of a later epoch. Announced epochs are stored, so they survive a restart.</item>
-/// <item>The node has no <see cref="Doubt"/>: since it started, it has asked the sites that could have replaced this one.</item>
-/// <item>The table is fully fetched and has entered that epoch, so no write of the former leader site is still to come.</item>
-/// </list>
-/// <para>
-/// <see cref="SiteLeadership"/> also checks that the node holds the witnesses' <see cref="SiteLease"/>, and that the table has had the
-/// history break of the latest recovery.
-/// </para>
-/// <para>The table checks its epoch again when it applies the write. The names are those of <c>tla/SiteEpochs.tla</c>.</para>
+/// A site leads if its catalogue's epoch names it, and the node has not heard of a later one. <see cref="RecoveryState"/> decides when
+/// it accepts writes. The model is <c>tla/SiteEpochs.tla</c>.
 /// </remarks>
 /// <param name="Site">Id of this site.</param>
 /// <param name="HasFounded">Whether this site was the first leader site, which leads in epoch 0.</param>
@@ -50,12 +40,6 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     // a higher one could never be undone.
     private const long MostNumber = int.MaxValue - 1;
 
-    // A promotion can use the number of seconds since 2026 as its epoch number. This cap, reached in 2089, keeps a wrong clock from using
-    // up all remaining epoch numbers.
-    private const long LastSecond = 2_000_000_000;
-
-    private const string NotAsked = "asking other sites whether one of them was promoted";
-
     public SiteRole Role { get; private init; }
 
     /// <summary>The epoch stored in this node's catalogue. It survives a restart.</summary>
@@ -66,17 +50,10 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     public Upstream Upstream { get; private init; } = new();
 
-    /// <summary>
-    /// The reason why a <see cref="SiteRole.Recovered"/> site last failed to promote itself, or null if no attempt has failed.
-    /// </summary>
-    public string? TakeoverObstacle { get; private init; }
-
-    /// <summary>
-    /// The reason why this node, after starting, cannot yet rule out that another site was promoted. Null once the startup check has ended.
-    /// </summary>
-    public string? Doubt { get; private init; }
-
     public bool Leads => Role == SiteRole.Leader;
+
+    /// <summary>Whether this site leads, or is about to promote itself.</summary>
+    public bool ClaimsLeadership => Role is SiteRole.Leader or SiteRole.Recovered;
 
     /// <summary>
     /// The id of the site whose writes this site must replicate. This is normally the leader site. If the leadership was handed to this
@@ -96,9 +73,6 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     /// <summary>Whether an epoch's number is in the range that nodes accept when they announce epochs to each other.</summary>
     public static bool IsAnnounceable(SiteEpoch epoch) => epoch.Number is > 0 and <= MostNumber;
-
-    /// <summary>Whether this site accepts writes to the table. This is the guard of the Write action in the TLA+ model.</summary>
-    public bool Accepts(TableProgress table) => Leads && Doubt is null && HasBegun(table);
 
     /// <summary>Whether the table is fully fetched and is in the same epoch as the catalogue.</summary>
     public bool HasBegun(TableProgress table) => table.Epoch == Own && table.HasArrived;
@@ -125,19 +99,6 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>Returns the new epoch for a planned handover from this site to the given successor.</summary>
     public SiteEpoch EpochToAppoint(Guid successor) => new(Own.Number + 1, successor, Site);
 
-    /// <summary>Returns the new epoch for a forced promotion of this site.</summary>
-    /// <remarks>
-    /// The epoch number is at least the number of seconds since 2026, so that it exceeds that of any promotion that this site has missed.
-    /// The exception is a site that promotes itself automatically after a recovery. It only increments the number, because no operator has
-    /// decided that it should override other promotions.
-    /// </remarks>
-    /// <param name="inTables">The highest epoch number of any table. It can be higher than the catalogue's.</param>
-    public SiteEpoch EpochToPromote(long inTables, DateTimeOffset now)
-    {
-        long second = Role == SiteRole.Recovered ? 0 : Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, LastSecond);
-        return new(Math.Max(Math.Max(Latest.Number, inTables) + 1, second), Site, Site);
-    }
-
     /// <summary>The event to report when this site's catalogue reaches an epoch.</summary>
     public SiteEvent EventOf(SiteEpoch applied) =>
         applied.By != Site ? new SiteEvent.PullCatalogue(applied)
@@ -149,14 +110,11 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// </summary>
     public (SiteState State, SiteEffects Effects) Step(SiteEvent happened) => happened switch
     {
-        SiteEvent.Restart(var own) => new SiteState(Site, HasFounded, Succeeds) { Doubt = NotAsked }.Enter(own),
+        SiteEvent.Restart(var own) => new SiteState(Site, HasFounded, Succeeds).Enter(own),
         SiteEvent.Appoint(var own) => Enter(own),
         SiteEvent.Promote(var own) => Enter(own),
         SiteEvent.PullCatalogue(var own) => Enter(own),
         SiteEvent.Hear heard => Hear(heard),
-        SiteEvent.Judge(var doubt) when Doubt is not null && doubt != Doubt => (this with { Doubt = doubt }, SiteEffects.Wake),
-        SiteEvent.Judge => (this, SiteEffects.None),
-        SiteEvent.FailTakeover(var reason) => (this with { TakeoverObstacle = reason }, SiteEffects.None),
 
         SiteEvent.Choose(var relay) =>
             Pull(Upstream with { IsChosen = true, Relay = relay }, SiteEffects.Reconnect | SiteEffects.CheckReach),
@@ -203,4 +161,14 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 /// <param name="Epoch">The latest epoch that the table has entered.</param>
 /// <param name="HasArrived">Whether this node has finished its initial fetch of the table.</param>
 /// <param name="CreatedIn">The number of the epoch in which the table was created.</param>
-internal readonly record struct TableProgress(SiteEpoch Epoch, bool HasArrived, long CreatedIn, bool IsErased = false);
+internal readonly record struct TableProgress(SiteEpoch Epoch, bool HasArrived, long CreatedIn, bool IsErased = false)
+{
+    /// <summary>Whether the table was created before the latest recovery.</summary>
+    public bool PredatesRecovery { get; init; }
+
+    /// <summary>The revision that the latest recovery requires <see cref="LastBreak"/> to reach, or 0.</summary>
+    public long BreakFloor { get; init; }
+
+    /// <summary>The revision of the table's latest history break, or 0.</summary>
+    public long LastBreak { get; init; }
+}

@@ -35,7 +35,7 @@ internal abstract record EarlierState
 /// Thread-safe.
 /// </summary>
 internal sealed class TableHistory(
-    Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
+    Authorizer access, ServedTables tables, ISiteCalls site, WriteGate gate, PastComparison comparison, ReadScheduler scheduler,
     WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time,
     Sessions sessions, LogPages log)
 {
@@ -90,9 +90,9 @@ internal sealed class TableHistory(
     {
         access.Authorize(
             call, [.. RequiredToRead(name, state), new RequiredAccess(AccessRights.Write, name.ToStringUtf8(), RequiredAccess.AllKeys)]);
-        if (!leadership.Leads)
+        if (!gate.IsLeaderSite)
             throw Elsewhere.ToException();
-        ServedTable table = leadership.Writable(tables.Get(name));
+        ServedTable table = gate.GetWritable(tables.Get(name));
         using CallDeadline deadline = deadlines.Start(call);
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         await table.Group.BarrierAsync(deadline);
@@ -114,7 +114,7 @@ internal sealed class TableHistory(
         {
             TableCommand revert = origins.Sign(Command(left), call);
             using IDisposable? room = await quotas.AdmitAsync(call, table, revert, deadline);
-            ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
+            ProposalOutcome outcome = await gate.ConfirmAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
             if (outcome.Result is not TxnResult written)
                 throw Failures.Proposal(outcome, deadline);
             if (written.Succeeded)

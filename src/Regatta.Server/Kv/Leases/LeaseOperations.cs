@@ -19,7 +19,7 @@ namespace Regatta.Server.Kv.Leases;
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,
-    ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, LeaderPresence leaders, ReadOnlyCheck readOnly,
+    ServedTables tables, SiteLeadership leadership, WriteGate gate, LeaseAccess leaseAccess, LeaderPresence leaders, ReadOnlyCheck readOnly,
     GroupLeaders elections, ServerOptions options, TimeProvider time)
 {
     /// <summary>The minimum TTL in seconds, as in etcd. A shorter lease could expire during a leader election.</summary>
@@ -200,9 +200,9 @@ internal sealed class LeaseOperations(
             table,
             async deadline =>
             {
-                ServedTable found = leadership.Writable(tables.Get(table));
+                ServedTable found = gate.GetWritable(tables.Get(table));
                 await readOnly.ThrowIfReadOnlyAsync(found, deadline);
-                await leadership.TakeFirstRevisionAsync(found, deadline);
+                await gate.EnsureFirstRevisionAsync(found, deadline);
                 return await here(found, deadline);
             },
             deadline => there(router.Prepare(call, table), deadline));
@@ -233,7 +233,7 @@ internal sealed class LeaseOperations(
                 await next.WaitAsync(leader == 0 ? NextChange.Unsignalled : RetryDelay, time, deadline);
                 deadline.ThrowIfCancellationRequested();
                 // Stop retrying if this site is no longer the leader site, because no node here could answer. Writable throws in that case.
-                leadership.Writable(table);
+                gate.ThrowUnlessWritable(table);
             }
         }
         catch (OperationCanceledException) when (deadline.IsCancellationRequested)

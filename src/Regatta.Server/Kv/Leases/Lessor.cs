@@ -14,7 +14,7 @@ namespace Regatta.Server.Kv.Leases;
 /// monotonic clock. A new leader resets every lease to its full TTL, so a lease can expire late but never early. Thread-safe.
 /// </summary>
 internal sealed partial class Lessor(
-    ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
+    ServedTables tables, WriteGate writeGate, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
 {
     /// <summary>Maximum number of lease revocations proposed concurrently, so that they can share one Raft commit.</summary>
     private const int RevocationsAtOnce = 512;
@@ -149,7 +149,7 @@ internal sealed partial class Lessor(
     private async Task<TableTimes?> OfAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
-        if (group.LeaderNodeId != options.RaftNodeId || !leadership.Accepts(table) || table.IsReadOnly)
+        if (group.LeaderNodeId != options.RaftNodeId || !writeGate.CanWrite(table) || table.IsReadOnly)
         {
             _tables.TryRemove(group.GroupId, out _);
             return null;

@@ -14,7 +14,7 @@ namespace Regatta.Server.Kv.Quotas;
 /// administrator of just that table must not be able to raise it. Thread-safe.
 /// </summary>
 internal sealed class QuotaAdmin(
-    Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, QuotaCache quotas, TableSizes sizes,
+    Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizes sizes,
     CallDeadlines deadlines, TimeProvider time)
 {
     private const int LongestName = 512;
@@ -82,14 +82,14 @@ internal sealed class QuotaAdmin(
         access.AuthorizeQuotaChange(call, subject);
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
-        leadership.ThrowIfHeld();
-        if (!leadership.Leads)
+        gate.ThrowIfHoldingWrites();
+        if (!gate.IsLeaderSite)
             throw Elsewhere.ToException();
     }
 
     private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
         return outcome.Result is PutResult or DeleteRangeResult
             ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }
             : throw Failures.Proposal(outcome, deadline);

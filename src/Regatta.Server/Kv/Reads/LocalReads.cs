@@ -17,7 +17,7 @@ namespace Regatta.Server.Kv.Reads;
 /// Answers reads from this node's replica of a table, after waiting until it is as recent as the read requires. Thread-safe.
 /// </summary>
 internal sealed class LocalReads(
-    ServedTables tables, SiteLeadership leadership, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
+    ServedTables tables, WriteGate gate, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
     TableArrivals arrivals, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
 {
     // The page size of etcd's streams. It is small because Kubernetes opens one stream for each kind of resource at once.
@@ -61,7 +61,7 @@ internal sealed class LocalReads(
         using CallDeadline? started = running is null ? deadlines.Start(call) : null;
         CallDeadline deadline = running ?? started!;
         if (!query.IsBasic())
-            await leadership.TakeFirstRevisionAsync(table, deadline);
+            await gate.EnsureFirstRevisionAsync(table, deadline);
         (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(
             recency, table, deadline, () => AnswerAsync(table, query, deadline));
         return result with { Origin = new ReadOrigin(staleness) };
@@ -114,7 +114,7 @@ internal sealed class LocalReads(
     private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, Recency recency)
     {
         using CallDeadline deadline = deadlines.Start(call);
-        await leadership.TakeFirstRevisionAsync(table, deadline);
+        await gate.EnsureFirstRevisionAsync(table, deadline);
         await freshness.WaitAsync(recency, table, deadline);
         // etcd has no such limit, and its clients do not repeat a refused stream.
         using CallDeadline queued = deadlines.Start(call, options.ApiStallTimeout);

@@ -16,7 +16,7 @@ namespace Regatta.Server.Kv.Reads;
 /// </summary>
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
-    SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
+    WriteGate gate, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
     ReaderFeedback feedback, ReplacedReads replacedReads, TimeProvider time)
 {
     // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
@@ -114,7 +114,7 @@ internal sealed class ReadPipeline(
                 }
 
                 if (needed.Consistency == ReadConsistency.Global)
-                    leadership.ThrowIfHeld();
+                    gate.ThrowIfHoldingWrites();
                 return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
                     ? leaderSite.IterateAsync(Forwarded(call, source, query, needed), paged, needed.NamedRevision, SendAsync)
                     : local.IterateAsync(call, source, paged, needed, SendAsync)));
@@ -192,7 +192,7 @@ internal sealed class ReadPipeline(
         if (found is null && (recency.MaxStalenessMs > 0 || (recency.MinRevision > 0 && call.AllowsForwarding)))
             recency = recency with { Consistency = ReadConsistency.Global };
         if (found is null && recency.Consistency != ReadConsistency.Local
-            && (leadership.Leads || recency.Consistency == ReadConsistency.Site))
+            && (gate.IsLeaderSite || recency.Consistency == ReadConsistency.Site))
         {
             using CallDeadline deadline = deadlines.Start(call);
             found = await router.FindNewAsync(table, deadline);
@@ -270,12 +270,12 @@ internal sealed class ReadPipeline(
             return recency;
         // A read at a specific revision gives the same result at every site, so there is no need to ask the leader site.
         if (query.Revision > 0 && query is Query.Paged)
-            return leadership.Leads ? recency : recency with { Consistency = ReadConsistency.Local };
+            return gate.IsLeaderSite ? recency : recency with { Consistency = ReadConsistency.Local };
         if (query.Revision > 0 && recency.Consistency == ReadConsistency.Global
             && query.Revision <= tables.Find(table)?.Group.Reader.Revision)
             return recency with { Consistency = ReadConsistency.Site };
 
-        bool lags = recency.Consistency != ReadConsistency.Global && !leadership.Leads && call.AllowsForwarding
+        bool lags = recency.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
             && !await CatchesUpAsync(table, recency, call.Cancellation);
         return lags ? recency with { Consistency = ReadConsistency.Global } : recency;
     }

@@ -15,7 +15,7 @@ namespace Regatta.Server.Kv.Reads;
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingReads(
-    RingAlias alias, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, SiteLeadership leadership,
+    RingAlias alias, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, WriteGate gate,
     Freshness freshness, CallDeadlines deadlines, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
@@ -73,7 +73,7 @@ internal sealed class RingReads(
     public Task ConfirmAsync(Call call, RingChoice? choice, Query query, in Recency recency) =>
         choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
         : choice.Ring is not null ? ConfirmPlanAsync(call, choice.Table, recency)
-        : recency.Consistency == ReadConsistency.Site && !leadership.Accepts(choice.Table) ? ConfirmMissingAsync(call, choice)
+        : recency.Consistency == ReadConsistency.Site && !gate.CanWrite(choice.Table) ? ConfirmMissingAsync(call, choice)
         : Task.CompletedTask;
 
     /// <summary>
@@ -159,7 +159,7 @@ internal sealed class RingReads(
     {
         // A staleness bound of 1 ms forces a follower site to ask the leader site.
         Recency plan = read.Consistency != ReadConsistency.Global ? read with { MinRevision = 0 }
-            : leadership.Accepts(table) ? new Recency(ReadConsistency.Site)
+            : gate.CanWrite(table) ? new Recency(ReadConsistency.Site)
             : new Recency(ReadConsistency.Local, MaxStalenessMs: 1);
         using CallDeadline deadline = deadlines.Start(call);
         await freshness.WaitAsync(plan, table, deadline);

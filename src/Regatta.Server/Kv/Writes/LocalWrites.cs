@@ -15,14 +15,14 @@ namespace Regatta.Server.Kv.Writes;
 
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
 internal sealed class LocalWrites(
-    ServedTables tables, SiteLeadership leadership, TxnCost cost, SortedReads sorted, WriteOrigins origins,
+    ServedTables tables, WriteGate gate, TxnCost cost, SortedReads sorted, WriteOrigins origins,
     Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyReservations replies, ServerOptions options)
 {
     /// <summary>Validates a write, proposes it to the table's Raft group, and waits for the result.</summary>
     /// <param name="seen">The latest revision that the client's session has seen, or 0 if there is none.</param>
     public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
     {
-        ServedTable table = leadership.Writable(tables.Get(name));
+        ServedTable table = gate.GetWritable(tables.Get(name));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
             throw ServerError.Precondition(
@@ -35,7 +35,7 @@ internal sealed class LocalWrites(
         if (command is TxnCommand or RevokeLeaseCommand)
             await leases.AuthorizeAsync(call, table, command, deadline);
         if (call.HasEtcdRules || !command.IsBasic())
-            await leadership.TakeFirstRevisionAsync(table, deadline);
+            await gate.EnsureFirstRevisionAsync(table, deadline);
         if (command is TxnCommand txn)
         {
             await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
@@ -53,7 +53,7 @@ internal sealed class LocalWrites(
             await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
         using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
         ProposalOutcome outcome =
-            await leadership.ConfirmAsync(table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token), deadline);
+            await gate.ConfirmAsync(table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token), deadline);
         CommandResult result = outcome.Result switch
         {
             TxnResult answer => await CompleteAsync(table, (TxnCommand)command, answer, deadline),

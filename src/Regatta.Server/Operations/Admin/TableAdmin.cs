@@ -19,7 +19,7 @@ namespace Regatta.Server.Operations.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
-    TableRetirement retirement, SiteLeadership leadership, Router router, Sessions sessions, ForwardedTableChanges forwarded,
+    TableRetirement retirement, WriteGate gate, Router router, Sessions sessions, ForwardedTableChanges forwarded,
     CallDeadlines deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
@@ -82,7 +82,7 @@ internal sealed class TableAdmin(
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
         long epoch = catalogue.Epoch.Number;
-        ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
         if (outcome.Result is not TxnResult created)
             throw Failures.Proposal(outcome, deadline);
         if (!created.Succeeded)
@@ -157,7 +157,7 @@ internal sealed class TableAdmin(
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
             await retirement.AnnounceAsync(table, deadline.Token);
-            ProposalOutcome outcome = await leadership.ConfirmAsync(
+            ProposalOutcome outcome = await gate.ConfirmAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             if (outcome.Result is not TxnResult deleted)
                 throw Failures.Proposal(outcome, deadline);

@@ -25,7 +25,7 @@ internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long Ap
 /// Thread-safe.
 /// </summary>
 internal sealed class TableMaintenance(
-    Authorizer access, ServedTables tables, SiteLeadership leadership, ISiteCalls site, TableComparison comparison, SiteFollowing following,
+    Authorizer access, ServedTables tables, WriteGate gate, ISiteCalls site, TableComparison comparison, SiteFollowing following,
     IGroupHost groups, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
 {
     private const int WritesPerPage = 1000;
@@ -222,7 +222,7 @@ internal sealed class TableMaintenance(
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         using CallDeadline deadline = deadlines.Start(call);
         if (call.HasEtcdRules)
-            await leadership.TakeFirstRevisionAsync(table, deadline);
+            await gate.EnsureFirstRevisionAsync(table, deadline);
         return table;
     }
 }

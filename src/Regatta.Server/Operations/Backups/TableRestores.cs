@@ -23,7 +23,7 @@ namespace Regatta.Server.Operations.Backups;
 /// restored. Thread-safe.
 /// </summary>
 internal sealed partial class TableRestores(
-    HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, SiteLeadership leadership, ServedTables served,
+    HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
     HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, StagedRestores staged, ILogger<TableRestores> logger)
 {
     private static readonly ServerError Elsewhere = ServerError.Precondition(
@@ -102,8 +102,8 @@ internal sealed partial class TableRestores(
 
         if (StagedName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        leadership.ThrowIfHeld();
-        if (!leadership.Leads)
+        gate.ThrowIfHoldingWrites();
+        if (!gate.IsLeaderSite)
             throw Elsewhere.ToException();
         if (!options.TablesEnabled)
             throw Disabled.ToException();

@@ -9,10 +9,8 @@ using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
-using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Staleness;
-using Regatta.Server.Sites.Witnesses;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Tables.Hosting;
@@ -25,16 +23,12 @@ namespace Regatta.Server.Operations.Health;
 /// <param name="issuers">Null if OpenID Connect sign-in is disabled.</param>
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
-    IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
-    TableRepairs repairs, ClockSkew clocks,
-    ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
-    NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, NodeStatus status, TrustedAuthorities authorities,
+    IGroupHost groups, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
+    TableRepairs repairs, ClockSkew clocks, ReaderFeedback feedback, LeadershipCheck leadershipCheck, FailingLoops loops,
+    NodeRemnants remnants,
+    NodeDirectory directory, NodeProgress progress, WriteGate gate, NodeStatus status, TrustedAuthorities authorities,
     BackupSchedule? backups = null, Issuers? issuers = null)
 {
-    private const string LostDisks =
-        "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
-            + "stop it and promote another site. Otherwise rebuild that site, or correct its replication.leader-address";
-
     // How long before a certificate expires to start warning. Matches the alert rule RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
 
@@ -43,7 +37,7 @@ internal sealed class NodeCheck(
     public NodeHealth Run()
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
-        health.AcceptsWrites = start.IsSure;
+        health.AcceptsWrites = gate.HasPassedStartup;
         health.TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds();
         health.Details = Details();
         health.Progress = Progress();
@@ -79,7 +73,7 @@ internal sealed class NodeCheck(
     {
         StallCause.Disk => true,
         StallCause.NoLeader => isOtherwiseReady,
-        StallCause.Stale when leadership.Leads => isOtherwiseReady,
+        StallCause.Stale when gate.IsLeaderSite => isOtherwiseReady,
         _ => progress.Yields,
     }).Select(static found => found.Message);
 
@@ -115,18 +109,12 @@ internal sealed class NodeCheck(
             .. Findings.Of(Kind.Cloned, groups.Site.Clones),
             .. repairs.Problems(),
             .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(reasons)),
-            .. Findings.Of(Kind.Access, gossip.Warnings()),
+            .. leadershipCheck.Run(mayBeOwnFault),
             .. Findings.Of(Kind.NotAdmitted, status.WaitingSites()),
-            .. Findings.Of(Kind.Witnesses, renewal.Warnings(mayBeOwnFault)),
-            .. Findings.Of(Kind.Unchecked, start.Warnings()),
             .. ExpiringCertificates(),
-            .. DiscardedWrites(),
+            .. loops.List().Select(static loop => Findings.Of(Kind.Other, $"background work keeps failing: {loop.Component}", loop.Error)),
             .. FailingDisk(),
         ];
-        if (gossip.MayHaveLostDisks)
-            found.Add(Findings.Of(Kind.Other, LostDisks));
-        if (witnesses.Waiting is { } waiting)
-            found.Add(Findings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
         if (backups?.Failure is { } failure)
             found.Add(Findings.Of(Kind.Backup, "the last scheduled backup failed", failure));
         if (backups?.MissingTables is [_, ..] missing)
@@ -163,11 +151,4 @@ internal sealed class NodeCheck(
                 Kind.DiskFailing, $"damaged files were repaired {repairs.Count} times within a day", string.Join(", ", repairs.Distinct()));
         }
     }
-
-    private IEnumerable<HealthFinding> DiscardedWrites() => groups.Replaced.Where(static one => one.History.HasLostRevisions).Select(
-        static one => Findings.Of(
-            one.History.Epoch > 0 ? Kind.SurplusWrites : Kind.LostWrites,
-            $"table '{one.History.Table}': revisions {one.History.FirstRevision} to {one.History.LastRevision} were "
-                + (one.History.Epoch > 0 ? "discarded when another site was promoted" : "lost when older data directories were restored"),
-            $"kept in {one.Directory}"));
 }

@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations.Imports;
 /// </summary>
 /// <remarks>See docs/design/decisions/0040.</remarks>
 internal sealed partial class TableImports(
-    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership,
+    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, WriteGate gate,
     IGroupHost groups, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
 {
     /// <summary>
@@ -51,7 +51,7 @@ internal sealed partial class TableImports(
         served.ThrowIfClosed();
         if (TableName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        leadership.ThrowIfHeld();
+        gate.ThrowIfHoldingWrites();
         if (!leadership.Leads)
             throw Elsewhere.ToException();
         if (!options.TablesEnabled)
@@ -101,7 +101,7 @@ internal sealed partial class TableImports(
         // from the leader site, which a follower site cannot refuse.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
-        ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw Failures.Proposal(outcome, deadline);
         status.Revision = result.Revision;

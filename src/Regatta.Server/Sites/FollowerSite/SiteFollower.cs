@@ -7,7 +7,6 @@ using Regatta.Replication.Feed;
 using Regatta.Replication.Pull;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
-using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Members;
 using Regatta.Tables.Hosting;
 
@@ -28,7 +27,6 @@ internal sealed class SiteFollower
     /// <summary>Raised when the tables to pull (<see cref="Targets"/>) or their Raft leaders might have changed.</summary>
     private readonly Signal _targetsChanged = new();
     private readonly TableCatalogue _catalogue;
-    private readonly TableReconciler _reconciler;
     private readonly ServedTables _served;
     private readonly SiteLeadership _leadership;
     private readonly UpstreamRoutes _routes;
@@ -49,12 +47,12 @@ internal sealed class SiteFollower
     private ImmutableArray<Uri> _upstream;
 
     public SiteFollower(
-        TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
+        TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
         IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, ServerOptions options, TimeProvider time,
         IGroupHost groups, GoLeaderSite go, GoCatalogue goCatalogue, LeaderSiteSnapshots files, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
-        (_catalogue, _reconciler, _served, _leadership, _routes) = (catalogue, reconciler, served, leadership, routes);
+        (_catalogue, _served, _leadership, _routes) = (catalogue, served, leadership, routes);
         (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
         (_groups, _smaller) = (groups, files.Smaller);
         _logger = loggers.CreateLogger<SiteFollower>();
@@ -76,30 +74,6 @@ internal sealed class SiteFollower
 
     /// <summary>Whether this node knows where to pull changes from.</summary>
     public bool HasUpstream => _followed.Value is not null;
-
-    /// <summary>Describes what the node is waiting for before it can serve its tables. Null if it is not waiting.</summary>
-    public string? Waiting
-    {
-        get
-        {
-            if (_leadership.Current is { Role: SiteRole.Leader or SiteRole.Recovered, Doubt: { } doubt })
-                return doubt;
-            if (_leadership.Current is { Role: SiteRole.Recovered } state)
-                return "this site was recovered, and is being promoted" + (state.TakeoverObstacle is { } why ? ": " + why : "");
-            if (_leadership.Leads)
-            {
-                if (_served.Snapshot.Tables.FirstOrDefault(_leadership.LacksBreak) is { } held)
-                    return $"table '{held.Name}' refuses writes until it has had a history break, because the site started from older data";
-                ServedTable[] pending = [.. _served.Snapshot.Tables.Where(table => !_leadership.HasBegun(table))];
-                return pending.Length == 0 ? null
-                    : pending.All(_leadership.IsNew) ? "opening new tables"
-                    : "waiting for the last writes of the former leader site; "
-                        + "if it is lost or was recovered, give them up with `regatta site promote --force`";
-            }
-
-            return _reconciler.IsCurrent ? null : "opening new tables";
-        }
-    }
 
     /// <summary>
     /// Runs replication until cancelled. Start it after the catalogue has applied its Raft log, and before the node serves requests.

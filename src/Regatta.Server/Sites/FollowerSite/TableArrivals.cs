@@ -15,8 +15,8 @@ namespace Regatta.Server.Sites.FollowerSite;
 /// table. Reaching the lowest of these is enough.
 /// </remarks>
 internal sealed class TableArrivals(
-    ArrivalStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, SiteRpc rpc,
-    TimeProvider time, ILogger<TableArrivals> logger)
+    ArrivalStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, WriteGate gate,
+    SiteRpc rpc, TimeProvider time, ILogger<TableArrivals> logger)
 {
     private const int MostNames = 10;
 
@@ -101,7 +101,7 @@ internal sealed class TableArrivals(
 
     // Returns the revision that the table must reach before it is served. If this site accepts writes to the table, it is already complete.
     // Otherwise it must reach the leader site's revision, which this node learns from replication or from a freshness watermark.
-    private long Heard(ServedTable table) => leadership.Accepts(table)
+    private long Heard(ServedTable table) => gate.CanWrite(table)
         ? table.Group.Reader.Revision
         : Math.Min(Pulled(table.Group.GroupId), table.Freshness.Latest?.Revision ?? Arrival.Unknown);
 

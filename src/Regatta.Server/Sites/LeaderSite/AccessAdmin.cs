@@ -17,7 +17,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </summary>
 /// <param name="ownKeys">Returns the hashes of the keys in this node's certificates.</param>
 internal sealed partial class AccessAdmin(
-    TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
+    TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, WriteGate gate, CallDeadlines deadlines,
     ServedTables served, SiteLease lease, LeaseRenewal renewal, TimeProvider time, Func<IEnumerable<string>> ownKeys)
 {
     private const string RegisterAgain =
@@ -161,7 +161,7 @@ internal sealed partial class AccessAdmin(
     /// <param name="changes">Computes the operations from the current rules and tokens. Called again after a concurrent change.</param>
     public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
     {
-        leadership.ThrowIfHeld();
+        gate.ThrowIfHoldingWrites();
         if (!leadership.Leads)
             throw Elsewhere.ToException();
         using CallDeadline deadline = deadlines.Start(call);
@@ -182,7 +182,7 @@ internal sealed partial class AccessAdmin(
                 version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
                 [unchanged], [new TxnOp.Put(AccessRecords.VersionKey, Array.Empty<byte>(), WantPrevious: false), .. wanted], []);
-            ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
+            ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
             if (outcome.Result is not TxnResult changed)
                 throw Failures.Proposal(outcome, deadline);
             if (changed.Succeeded)

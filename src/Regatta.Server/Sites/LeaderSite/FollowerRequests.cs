@@ -23,9 +23,9 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// Before a method runs, <see cref="Authorizer.AdmitSite"/> has checked that the calling site has the <c>follow</c> right.
 /// </remarks>
 internal sealed class FollowerRequests(
-    Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
-    Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
-    Offers offers, CycleTrace cycles, Voter voter, LatestReports latest,
+    Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, WriteGate gate,
+    EpochGossip gossip, Appointment appointment, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules,
+    SitePlacements placements, Offers offers, CycleTrace cycles, Voter voter, LatestReports latest,
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>
@@ -68,7 +68,7 @@ internal sealed class FollowerRequests(
         using CallDeadline deadline = deadlines.Start(call);
         long received = time.GetTimestamp();
         await table.Group.BarrierAsync(deadline);
-        if (!leadership.Accepts(table))
+        if (!gate.CanWrite(table))
             throw ServerError.NotLeaderSite.ToException();
         FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
             ?? throw new ServerException(ErrorKind.Unavailable,
@@ -135,7 +135,7 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            await promotion.AppointAsync(
+            await appointment.AppointAsync(
                 request.Node ?? throw ServerError.Invalid("the field 'node' must be set to a node of the site to promote").ToException(),
                 call.Site, deadline);
             return new AppointResponse();
@@ -155,7 +155,7 @@ internal sealed class FollowerRequests(
             // to ask.
             ServedTable table = served.Get(request.Table);
             if (leadership.Role != SiteRole.HandedOver)
-                _ = leadership.Writable(table);
+                gate.ThrowUnlessWritable(table);
             await breaks.EnsureAboveAsync(table, request.Above, access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote)), deadline);
             return new BreakResponse();
         });

@@ -1,6 +1,5 @@
 using Regatta.Core;
 using Regatta.Protocol.Peer;
-using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Replication.Pull;
@@ -46,30 +45,17 @@ internal sealed class GoHandover(
         return plan;
     });
 
-    /// <summary>
-    /// Pauses this site's writes, waits until it has caught up with Go Regatta, and then calls <paramref name="begin"/> to promote it.
-    /// </summary>
-    /// <returns>Two revisions for each table: this site's just before the promotion, and Go Regatta's just after it.</returns>
+    /// <summary>Pauses this site's writes, and waits until it has caught up with Go Regatta.</summary>
+    /// <returns>Each table's final revision.</returns>
     /// <exception cref="ServerException">A table differs between the two sites, or someone else is still writing to Go Regatta.</exception>
-    public async Task<FollowingResponse> RunAsync(PromoteRequest request, Func<Task> begin, CancellationToken deadline)
+    public async Task<Dictionary<ServedTable, long>> DrainAsync(PromoteRequest request, CancellationToken deadline)
     {
         await PlanAsync(request.Planned, deadline);
-        Dictionary<ServedTable, long> last;
-        try
-        {
-            last = await AskAsync(() => DrainAsync(request.GiveUpTables, deadline));
-            await begin();
-        }
-        catch
-        {
-            // Resume the paused writes here only if the promotion failed. If we did so after a success, a node that has not applied the
-            // promotion yet would forward them to Go Regatta.
-            await HoldAsync(holds: false, CancellationToken.None);
-            throw;
-        }
-
-        return new FollowingResponse { Tables = { await Task.WhenAll(last.Select(one => RowAsync(one.Key, one.Value, deadline))) } };
+        return await AskAsync(() => WaitUntilQuietAsync(request.GiveUpTables, deadline));
     }
+
+    /// <summary>Call this only after a failure. A node that has not applied a promotion yet would forward writes to Go Regatta.</summary>
+    public Task ResumeWritesAsync() => HoldAsync(holds: false, CancellationToken.None);
 
     private static async Task<T> AskAsync<T>(Func<Task<T>> ask)
     {
@@ -85,9 +71,7 @@ internal sealed class GoHandover(
         }
     }
 
-    /// <summary>Pauses this site's writes, catches up with the leader site, and checks that nobody else is writing there.</summary>
-    /// <returns>Each table's final revision, which both sites have reached.</returns>
-    private async Task<Dictionary<ServedTable, long>> DrainAsync(IList<string> givenUp, CancellationToken deadline)
+    private async Task<Dictionary<ServedTable, long>> WaitUntilQuietAsync(IList<string> givenUp, CancellationToken deadline)
     {
         for (int round = 1; ; round++)
         {
@@ -156,13 +140,13 @@ internal sealed class GoHandover(
     /// Builds a table's row in the promotion's result. Reads the former leader site's revision once more, so that the operator can see
     /// whether a write arrived there after the handover.
     /// </summary>
-    private async Task<FollowedTable> RowAsync(ServedTable table, long last, CancellationToken deadline)
+    public async Task<PromotedTable> RowAsync(ServedTable table, long last, CancellationToken deadline)
     {
-        FollowedTable row = new() { Name = table.Name, Revision = (ulong)last, Following = new Following() };
+        PromotedTable row = new() { Name = table.Name, Revision = (ulong)last };
         using TimeLimit limit = new(AskTimeout, time, deadline);
         try
         {
-            row.Following.LeaderRevision = (ulong)await leader.RevisionAsync(table, last, limit.Token);
+            row.FormerLeaderRevision = (ulong)await leader.RevisionAsync(table, last, limit.Token);
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or TableClosedException or OperationCanceledException)
         {

@@ -125,14 +125,20 @@ internal sealed partial class PromotionCatchUp(
             [.. own.Tables.Select(static table => (long)table.Incarnation)]);
     }
 
-    /// <summary>
-    /// Replication continues until the epoch begins, so the catalogue can gain a table after the catch-up. A leader site fetches nothing,
-    /// and would wait for that table forever.
-    /// </summary>
-    public void ThrowIfTableWasAdded(CatchUpResult caughtUp)
+    /// <summary>Returns the commands that remove the tables of which no complete copy was found.</summary>
+    /// <exception cref="ServerException">
+    /// The catalogue has gained a table since the catch-up. A leader site fetches nothing, and would wait for that table forever.
+    /// </exception>
+    public IEnumerable<TableCommand> RemovalsOfMissingTables(CatchUpResult result)
     {
-        if (catalogue.Read().Tables.FirstOrDefault(table => !caughtUp.Incarnations.Contains(table.Number)) is { } added)
+        CatalogueState state = catalogue.Read();
+        if (state.Tables.FirstOrDefault(table => !result.Incarnations.Contains(table.Number)) is { } added)
             throw TableChanged(added.Name);
+        return
+            from planned in result.Plan.Tables
+            join table in state.Tables on planned.Name equals table.Name
+            where planned.Missing.Length > 0
+            select catalogue.CreateForgetCommand(table, (long)planned.FormerLeaderRevision);
     }
 
     private static ServerException TableChanged(string name) =>

@@ -1,5 +1,6 @@
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Staleness;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
@@ -12,7 +13,7 @@ namespace Regatta.Server.Sites.Reports;
 /// </summary>
 internal sealed class Readiness(
     ServedTables served, IGroupHost groups, SiteFollower follower, TableArrivals arrivals, StartProgress progress,
-    SiteLeadership leadership, NodeProgress node)
+    SiteLeadership leadership, WriteGate gate, TableReconciler reconciler, NodeProgress node)
 {
     private const int MostNames = 10;
 
@@ -44,7 +45,7 @@ internal sealed class Readiness(
             : [];
         return
         [
-            .. disk, .. arrivals.Waiting(), .. follower.Waiting is { } need ? [need] : Array.Empty<string>(),
+            .. disk, .. arrivals.Waiting(), .. DescribeWriteBlock(tables) is { } need ? [need] : Array.Empty<string>(),
             .. tables.Faults.Values.Select(static fault => fault.Message), .. tables.Tables.Select(Fault).OfType<string>(),
             .. Leaderless(tables, groups.Site), .. follower.HasUpstream ? [] : Cycles(),
         ];
@@ -85,6 +86,23 @@ internal sealed class Readiness(
             return served.Closed is null && groups.DiskShortage is null && Fault(found) is null && found.Group.LeaderNodeId != 0
                 && (found.HasArrived || found.Replaced is not null) && !node.Yields;
         return tables.Faults.ContainsKey(table) ? false : null;
+    }
+
+    /// <summary>A missing lease does not count: the node stays ready for reads.</summary>
+    private string? DescribeWriteBlock(TableSnapshot tables)
+    {
+        SiteState site = leadership.Current;
+        if (gate.StartupBlock is { } startup)
+            return startup.Describe();
+        if (!site.Leads)
+            return reconciler.IsCurrent ? null : "opening new tables";
+        return (
+            from table in tables.Tables
+            let reason = RecoveryState.TableBlock(site, gate.ProgressOf(table))
+            where reason is not null
+            orderby reason is WriteBlockReason.AwaitingEpoch(IsNewTable: true)
+            select reason is WriteBlockReason.AwaitingBreak ? $"table '{table.Name}' is {reason.Describe()}" : reason.Describe())
+            .FirstOrDefault();
     }
 
     private static string? Fault(ServedTable table) =>

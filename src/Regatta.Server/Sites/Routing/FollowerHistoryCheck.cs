@@ -14,7 +14,7 @@ namespace Regatta.Server.Sites.Routing;
 /// The histories can be compared only while the changelog still contains the follower site's revision. If that revision has been compacted,
 /// the write is accepted. This is safe because the follower site will then catch up from a snapshot, and so will see the write.
 /// </remarks>
-internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, SiteLeadership leadership)
+internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, WriteGate gate)
 {
     private const string RolledBack = "the leader site was probably restored from an older backup";
 
@@ -49,12 +49,12 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
 
     private async Task<ServedTable> FindAsync(ByteString name, long incarnation, CallDeadline deadline)
     {
-        ServedTable table = leadership.Writable(tables.Get(name));
+        ServedTable table = gate.GetWritable(tables.Get(name));
         if (table.Incarnation.Number >= incarnation)
             return table;
         // The follower site has a newer incarnation of the table. This node might just be lagging, so catch up and look again.
         await reconciler.CatchUpAsync(deadline);
-        return leadership.Writable(tables.Get(name));
+        return gate.GetWritable(tables.Get(name));
     }
 
     private static ServerException Refused(string why) =>

@@ -13,8 +13,8 @@ namespace Regatta.Server.Sites.Routing;
 /// leader site changes, no site accepts the call; it is then retried until its deadline. Thread-safe.
 /// </summary>
 internal sealed class Router(
-    SiteLeadership leadership, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck, Authorizer access,
-    TableReconciler reconciler, NodeProgress progress, CallDeadlines deadlines, TimeProvider time)
+    SiteLeadership leadership, WriteGate gate, ServedTables tables, TableCatalogue catalogue, FollowerHistoryCheck historyCheck,
+    Authorizer access, TableReconciler reconciler, NodeProgress progress, CallDeadlines deadlines, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
@@ -46,7 +46,7 @@ internal sealed class Router(
                 ThrowIfStalled(table);
                 // Writes are suspended while another site might have been promoted. Check that first, so that we do not report "not found"
                 // for a table that exists at the new leader site.
-                leadership.ThrowIfHeld();
+                gate.ThrowIfHoldingWrites();
                 if ((tables.Find(table) ?? await FindNewAsync(table, deadline)) is { HasArrived: false } coming)
                     await coming.WaitForArrivalAsync(time, deadline.Token);
                 if (call.FollowedState is { } theirs)

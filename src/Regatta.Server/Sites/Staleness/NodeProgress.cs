@@ -14,7 +14,7 @@ namespace Regatta.Server.Sites.Staleness;
 /// <remarks>A problem counts only after a grace period, and stops counting as soon as it ends. See docs/design/decisions/0072.</remarks>
 /// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
 internal sealed class NodeProgress(
-    IGroupHost groups, ServedTables served, TableCatalogue catalogue, SiteLeadership leadership, Freshness freshness,
+    IGroupHost groups, ServedTables served, TableCatalogue catalogue, SiteLeadership leadership, WriteGate gate, Freshness freshness,
     LeaderSiteProbe upstream, ServerOptions options, TimeSpan electionTimeout, TimeProvider time)
 {
     private const string StalledLog = "the disk has stalled: a write to the Raft log does not finish";
@@ -43,7 +43,7 @@ internal sealed class NodeProgress(
         DiskStall is not null,
         served.Snapshot.Tables.Count(table => table.Group.LeaderNodeId == 0 || IsStaleNow(table))
             + (catalogue.Group.LeaderNodeId == 0 ? 1 : 0),
-        leadership.Leads ? leadership.Held is not null : upstream.Outage is not null);
+        leadership.Leads ? gate.IsHoldingWrites : upstream.Outage is not null);
 
     /// <summary>The rank by the problems that have outlasted the grace period. Never worse than <see cref="CurrentRank"/>.</summary>
     public ProgressRank LastingRank => new(
@@ -59,14 +59,14 @@ internal sealed class NodeProgress(
     private IEnumerable<ServedTable> Suspects => _since.IsEmpty ? [] : served.Snapshot.Tables;
 
     private string? CutOffReason => leadership.Leads
-        ? HasLasted(StallCause.CutOff, 0) && leadership.Held is not null ? "writes are held until other sites answer this node" : null
+        ? HasLasted(StallCause.CutOff, 0) && gate.IsHoldingWrites ? "writes are held until other sites answer this node" : null
         : upstream.Outage is { } outage && outage.Duration >= _grace ? outage.Last.Message : null;
 
     /// <summary>Starts the grace periods of new problems. Call it about once a second, from one task.</summary>
     public void Observe()
     {
         ImmutableDictionary<(StallCause, long), long> next = _since.Clear();
-        Track(StallCause.CutOff, 0, leadership.Held is not null);
+        Track(StallCause.CutOff, 0, gate.IsHoldingWrites);
         Track(StallCause.NoLeader, catalogue.Group.GroupId, catalogue.Group.LeaderNodeId == 0);
         string? stalled = groups.ApplyBusyTime(catalogue.Group.GroupId) >= StallTimeout ? "the catalogue" : null;
         foreach (ServedTable table in served.Snapshot.Tables)

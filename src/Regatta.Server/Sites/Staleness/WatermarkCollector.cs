@@ -10,7 +10,7 @@ namespace Regatta.Server.Sites.Staleness;
 /// Collects the leader site's freshness watermarks, from which staleness is calculated. If this node is a table's Raft leader, it derives
 /// the watermark from heartbeats. Otherwise it asks the table's leader. Concurrent callers share the work. Thread-safe.
 /// </summary>
-internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership leadership, PeerProbe peers, TimeProvider time)
+internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGate, PeerProbe peers, TimeProvider time)
 {
     /// <summary>For this long after a refresh starts, further callers share its result instead of starting another.</summary>
     private static readonly TimeSpan Shared = TimeSpan.FromMilliseconds(50);
@@ -70,7 +70,7 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
                 // Read the watermark first, and then check that this site still accepts writes. The order matters, because an entry that
                 // was just applied might have handed the table over to another site.
                 if (await table.Group.LastQuorumContactAsync(limit.Token) is { } timestamp
-                    && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && leadership.Accepts(table))
+                    && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && writeGate.CanWrite(table))
                 {
                     table.Freshness.Confirm(own);
                     led.Add((table, own));

@@ -7,14 +7,16 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 
 namespace Regatta.Server.Sites.Witnesses;
 
-/// <summary>Obtains the witnesses' votes for a forced promotion. Thread-safe.</summary>
-/// <remarks>
-/// A leader site needs a lease from the witnesses to accept writes. This site first reserves that lease, which stops the old leader site
-/// from writing. Then it fetches the latest writes. Finally it asks the witnesses to promise that they will reject epochs older than its
-/// new one. Only that promise is durable, so the old leader site resumes if this site fails before the last step.
-/// </remarks>
-internal sealed partial class Candidacy(
-    SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, Polls polls, ILogger<Candidacy> logger)
+/// <summary>While its poll runs and has a quorum, the witnesses let no other site write.</summary>
+/// <param name="GrantedAt">The timestamp of the first quorum.</param>
+internal sealed record LeaseReservation(Poll Poll, long GrantedAt)
+{
+    /// <summary>Includes the next number, which the leader site might have used for a handover that no witness has heard of.</summary>
+    public long MaxUsedEpoch => Math.Max(Poll.Promised.Number, CommandMessages.Read(Poll.Request.Set.Epoch).Number) + 1;
+}
+
+/// <summary>Obtains the witnesses' votes for a recovery. Failures are <see cref="ServerException"/>s. Thread-safe.</summary>
+internal sealed partial class Candidacy(SiteLease lease, Polls polls, ILogger<Candidacy> logger)
 {
     private const string NotPromoted = "this site was not promoted";
 
@@ -25,69 +27,70 @@ internal sealed partial class Candidacy(
     /// <summary>The names of the witness sites in this node's catalogue, if any.</summary>
     public IEnumerable<string> Witnesses => lease.Witnesses?.AllNames() ?? [];
 
-    /// <inheritdoc cref="LeaseRenewal.IsOutranked"/>
-    public bool IsOutranked => renewal.IsOutranked;
+    public bool HasWitnesses => lease.Witnesses is not null || lease.HasMissedWitnesses;
 
-    /// <summary>
-    /// Used instead of <see cref="WinAsync"/> when a promotion bypasses the witnesses. Returns the epoch, and a catalogue write that
-    /// removes all witnesses.
-    /// </summary>
-    public static (SiteEpoch, PutCommand[]) Dismiss(SiteEpoch epoch) => Beginning(epoch, new WitnessSet());
+    public static ServerError WitnessesChanged { get; } =
+        new(ErrorKind.Aborted, $"the witnesses have changed during the promotion; {NotPromoted}. Repeat the command");
+
+    /// <summary>Returns the catalogue write that makes these the witnesses of a new epoch.</summary>
+    public static PutCommand RecordOf(WitnessSet set, SiteEpoch epoch) =>
+        new(CatalogueKeys.Witnesses, SiteLease.Encode(new(set) { Epoch = CommandMessages.Of(epoch) }), WantPrevious: false);
 
     /// <summary>
     /// Checks that a majority of the witnesses is reachable, without changing their state. Succeeds if no witnesses are configured.
     /// </summary>
     /// <exception cref="ServerException">Too few witnesses answered.</exception>
-    public Task CanvassAsync(CancellationToken cancellationToken) => QueryAsync(cancellationToken);
+    public Task CanvassAsync(CancellationToken cancellationToken) =>
+        lease.Witnesses is null ? Task.CompletedTask : QueryAsync(cancellationToken);
 
-    /// <summary>
-    /// Obtains the witnesses' votes for a new epoch. Success guarantees that no other site has had their permission to write since this
-    /// site began to catch up, and that no site can get that permission for an earlier epoch.
-    /// </summary>
-    /// <param name="isOrdered">
-    /// Whether an operator requested the promotion. If false, the call fails if a witness has already voted for another site in an epoch
-    /// newer than any that this site knows.
-    /// </param>
-    /// <param name="catchUp">Fetches the leader site's last writes. Not called if there are no witnesses.</param>
-    /// <param name="epochAbove">Chooses the epoch, given a number that it must exceed.</param>
-    /// <returns>The new epoch, and the catalogue writes to commit together with it.</returns>
-    /// <exception cref="ServerException">This site did not get a majority of the votes.</exception>
-    public async Task<(SiteEpoch, PutCommand[])> WinAsync(
-        bool isOrdered, Func<Task> catchUp, Func<long, SiteEpoch> epochAbove, CancellationToken cancellationToken)
+    /// <summary>Returns the newest witness set, and the highest epoch that a majority of it has promised. Changes nothing.</summary>
+    public async Task<(WitnessSet Set, SiteEpoch Promised)> QueryAsync(CancellationToken cancellationToken)
     {
         if (lease.HasMissedWitnesses)
             throw ServerError.Precondition($"{NotPromoted}, because {SiteLease.Missed}").ToException();
-        if (await QueryAsync(cancellationToken) is not ({ } set, var promised))
-            return (epochAbove(0), []);
-        if (!isOrdered && promised > leadership.Latest && promised.Site != leadership.Site)
+        WitnessSet set = lease.Witnesses ?? throw WitnessesChanged.ToException();
+        while (true)
         {
-            throw ServerError.Precondition(
-                $"{NotPromoted}, because a witness has already voted to promote another site (id {promised.Site:N}); if that site is lost, "
-                + "run `regatta site promote --force`")
-                .ToException();
-        }
-
-        await using Poll reservation = polls.Start(Kind.Reserve, set);
-        long since = await AwaitQuorumAsync(reservation, cancellationToken);
-        LogReserved();
-        await catchUp();
-        // Skip the next epoch number. The old leader site might already have used it for a planned promotion that no witness has heard of.
-        SiteEpoch epoch = epochAbove(Math.Max(reservation.Promised.Number, CommandMessages.Read(set.Epoch).Number) + 1);
-        ThrowIfInterrupted();
-        await using Poll promise = polls.Start(Kind.Promise, set, epoch);
-        await AwaitQuorumAsync(promise, cancellationToken);
-        ThrowIfInterrupted();
-        return Beginning(epoch, set);
-
-        void ThrowIfInterrupted()
-        {
-            if (reservation.Quorum?.Since != since)
-                throw new ServerException(ErrorKind.Aborted, $"contact with the witnesses was lost; {NotPromoted}. Repeat the command");
+            await using Poll poll = polls.Start(Kind.Query, set);
+            await poll.UntilAsync(
+                () => poll.Quorum is not null || poll.NewerSet is not null || poll.IsComplete, RoundTrips.Longest, cancellationToken);
+            if (poll.NewerSet is not { } newer)
+                return poll.Quorum is not null ? (set, poll.Promised) : throw NoMajority(poll).ToException();
+            set = newer;
         }
     }
 
-    private static (SiteEpoch, PutCommand[]) Beginning(SiteEpoch epoch, WitnessSet set) =>
-        (epoch, [new(CatalogueKeys.Witnesses, SiteLease.Encode(new(set) { Epoch = CommandMessages.Of(epoch) }), WantPrevious: false)]);
+    /// <summary>The caller must dispose the reservation's poll.</summary>
+    public async Task<LeaseReservation> ReserveAsync(WitnessSet set, CancellationToken cancellationToken)
+    {
+        Poll poll = polls.Start(Kind.Reserve, set);
+        try
+        {
+            LeaseReservation reservation = new(poll, await AwaitQuorumAsync(poll, cancellationToken));
+            LogReserved();
+            return reservation;
+        }
+        catch
+        {
+            await poll.DisposeAsync();
+            throw;
+        }
+    }
+
+    /// <summary>On success, no other site has held the lease since the reservation, and none can get it for an earlier epoch.</summary>
+    public async Task RequestVotesAsync(LeaseReservation reservation, SiteEpoch epoch, CancellationToken cancellationToken)
+    {
+        ThrowIfInterrupted(reservation);
+        await using Poll promise = polls.Start(Kind.Promise, reservation.Poll.Request.Set, epoch);
+        await AwaitQuorumAsync(promise, cancellationToken);
+        ThrowIfInterrupted(reservation);
+    }
+
+    private static void ThrowIfInterrupted(LeaseReservation reservation)
+    {
+        if (reservation.Poll.Quorum?.Since != reservation.GrantedAt)
+            throw new ServerException(ErrorKind.Aborted, $"contact with the witnesses was lost; {NotPromoted}. Repeat the command");
+    }
 
     /// <summary>Waits until a majority of the witnesses has voted yes in the given poll.</summary>
     /// <returns>The timestamp since which this site has had a majority without interruption.</returns>
@@ -98,22 +101,6 @@ internal sealed partial class Candidacy(
             ErrorKind.Aborted,
             $"{NotPromoted}, because it did not get votes from a majority of the witnesses ({string.Join("; ", poll.Problems())}). "
             + "Repeat the command, unless `regatta status` shows that another site was promoted");
-    }
-
-    private async Task<(WitnessSet? Set, SiteEpoch Promised)> QueryAsync(CancellationToken cancellationToken)
-    {
-        for (WitnessSet? set = lease.Witnesses; set is not null;)
-        {
-            await using Poll poll = polls.Start(Kind.Query, set);
-            await poll.UntilAsync(
-                () => poll.Quorum is not null || poll.NewerSet is not null || poll.IsComplete, RoundTrips.Longest, cancellationToken);
-            if (poll.NewerSet is { } newer)
-                set = newer;
-            else
-                return poll.Quorum is not null ? (set, poll.Promised) : throw NoMajority(poll).ToException();
-        }
-
-        return default;
     }
 
     private static ServerError NoMajority(Poll poll) => ServerError.Precondition(

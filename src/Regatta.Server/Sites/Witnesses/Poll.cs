@@ -247,7 +247,7 @@ internal sealed class Poll : IAsyncDisposable
             if (result is not { Answer.Voter.Id: var voter, Problem: "" })
                 return;
             _grants[voter] = asked;
-            foreach (long oldest in _grants.Values.OrderDescending().Where(IsGrantedSince).Take(1))
+            if (_grants.Values.Where(IsGrantedSince).Max(static requestedAt => (long?)requestedAt) is { } oldest)
                 _quorum = (Quorum?.Since ?? _time.GetTimestamp(), oldest);
         }
 

@@ -16,7 +16,7 @@ namespace Regatta.Server.Sites.Witnesses;
 /// </summary>
 internal sealed class WitnessAdmin(
     Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
-    TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
+    WriteGate gate, EpochConflicts conflicts, TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
 {
     // How long to wait for a new site's nodes to register. A site can appear in `site list` up to a second plus a round trip before the
     // catalogue has all its nodes.
@@ -85,7 +85,7 @@ internal sealed class WitnessAdmin(
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!leadership.Leads)
             throw Refusal("this site cannot change the witnesses: run the command at the leader site");
-        leadership.ThrowIfHeld();
+        gate.ThrowIfHoldingWrites();
         (WitnessSet Set, long Written) present = lease.Record;
         bool isNew = !present.Set.Sites.Names().SequenceEqual(names);
         // Allow only one change at a time. However, witnesses may be turned off while they are first being set up, because the setup could
@@ -102,6 +102,7 @@ internal sealed class WitnessAdmin(
             next =>
             {
                 next.Of(catalogue.Group);
+                next.Of(leadership.Changed);
                 return !lease.Record.Set.IsChanging || !leadership.Leads;
             },
             time, deadline.Token);
@@ -181,10 +182,11 @@ internal sealed class WitnessAdmin(
 
         if (names.SelectMany(poll.AnswersOf).FirstOrDefault(static one => one.Refusal.Length > 0) is { } refusing)
         {
-            throw Refusal(
+            string conflict =
                 $"site {refusing.Node.SiteName} would not vote for this leader site as a witness, because {refusing.Refusal}: "
-                + "unless another site is the leader site now, promote the leader site again with "
-                + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}`");
+                + $"unless another site leads now, {EpochConflicts.Advice}";
+            conflicts.Record(conflict, poll.Promised.Number);
+            throw Refusal(conflict);
         }
 
         return [.. names.Select(name => poll.VotersOf(name) ?? throw Refusal(

@@ -1,0 +1,95 @@
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Witnesses;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>Checks whether this site needs a promotion, whether it may have one, and whether one is complete. Thread-safe.</summary>
+internal sealed class PromotionChecks(
+    SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler,
+    PromotionCatchUp catchUp, EpochGossip gossip, LeaseRenewal renewal, EpochConflicts conflicts, LatestReports reports, TimeProvider time)
+{
+    public static readonly ServerError NoAddress = ServerError.Precondition(
+        "this site cannot be promoted, because other sites have no address for it: set replication.address on this site's nodes "
+        + "(if that address is 0.0.0.0, also set replication.advertise-address)");
+
+    private static readonly ServerError Replaced = new(ErrorKind.Aborted,
+        "another site was promoted during this promotion, so this site is not the leader site; see `regatta status`");
+
+    private static readonly ServerError NoLease = ServerError.Precondition(
+        "this site was promoted, but refuses writes until a majority of its witnesses confirms it as the leader site; see "
+        + "`regatta status`");
+
+    // How long other sites might still report a conflict that a new epoch has resolved.
+    private static readonly TimeSpan ReportLag = TimeSpan.FromMilliseconds(Diagnosis.SilentMilliseconds);
+
+    private long _reportsValidFromTicks = long.MinValue;
+
+    private bool HasConflict => conflicts.Message is not null || reports.Recent.Any(site =>
+        site.Made.Ticks >= Volatile.Read(ref _reportsValidFromTicks)
+        && site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }));
+
+    /// <summary>Returns the recovery that an operator's request needs, or null if it needs none.</summary>
+    /// <exception cref="ServerException">This site cannot be promoted.</exception>
+    public async Task<RecoveryCause?> FindCauseAsync(bool isFromGo, ulong bump, CallDeadline deadline)
+    {
+        await catchUp.BarrierAsync(deadline);
+        RecoveryCause? cause = isFromGo
+            ? leadership.Leads ? null : RecoveryCause.GoTakeover
+            : RecoveryState.CauseOfRequest(
+                AcceptsAllWrites(new NextChange()) && !renewal.IsOutranked, HasConflict, (long)bump,
+                lastBump: catalogue.Epoch.IsForced ? catalogue.Bump : 0);
+        if (cause is not null)
+            ThrowUnlessEligible(cause);
+        return cause;
+    }
+
+    /// <param name="cause">Null for a planned handover.</param>
+    public void ThrowUnlessEligible(RecoveryCause? cause)
+    {
+        catchUp.ThrowIfLimited();
+        SiteState site = leadership.Current;
+        bool needsAddress = cause != RecoveryCause.Repromotion && !(site.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty);
+        if (needsAddress && !gossip.HasAddress)
+            throw NoAddress.ToException();
+        // Granting the right 'promote' is a write, so a leader site that holds writes could never get it.
+        if (gate.StartupBlock is null)
+            gossip.ThrowUnlessMayLead();
+        if (cause == RecoveryCause.GoTakeover && !catalogue.FollowsGoRegatta)
+            throw ServerError.Precondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
+    }
+
+    /// <param name="next">Collects the signals to wait for before checking again.</param>
+    public bool AcceptsAllWrites(NextChange next)
+    {
+        next.Of(leadership.Changed, reconciler.Passed);
+        return gate.SiteBlock is null && reconciler.IsCurrent
+            && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.WatchedBy(next)));
+    }
+
+    /// <summary>Waits for the end of this site's promotion, and returns each table's last revision before it.</summary>
+    /// <param name="before">Revisions from before the promotion. Empty if this site was already the leader site.</param>
+    /// <exception cref="ServerException">Another site was promoted, or the witnesses did not grant the first lease in time.</exception>
+    public async Task<PromotedTable[]> WaitForCompletionAsync(bool isForced, IEnumerable<PromotedTable> before, CancellationToken deadline)
+    {
+        if (isForced)
+            Volatile.Write(ref _reportsValidFromTicks, (reports.Now + ReportLag).Ticks);
+        long withoutLeaseSince = time.GetTimestamp();
+        await NextChange.UntilAsync(
+            next =>
+            {
+                if (AcceptsAllWrites(next))
+                    return true;
+                if (isForced && !leadership.Leads)
+                    throw Replaced.ToException();
+                if (gate.SiteBlock is not (WriteBlockReason.NoLease or WriteBlockReason.MissedWitnesses))
+                    withoutLeaseSince = time.GetTimestamp();
+                return time.GetElapsedTime(withoutLeaseSince) < Candidacy.Patience ? false : throw NoLease.ToException();
+            },
+            time, deadline);
+        return [.. PromotedTables.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];
+    }
+}

@@ -1,0 +1,97 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Reports;
+using Regatta.Storage.DataDirectory;
+using SiteEpoch = Regatta.Core.SiteEpoch;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>Reports <see cref="StartupFacts"/> to the recovery state machine until that lets this node accept writes.</summary>
+/// <remarks>See docs/design/decisions/0062.</remarks>
+internal sealed partial class StartupCheck(
+    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, SiteSurvey survey, TableCatalogue catalogue, LatestReports reports,
+    NodeDirectory directory, CallDeadlines deadlines, TimeProvider time, ILogger<StartupCheck> logger)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    private SiteEpoch _epochAtStart;
+    private string? _lastError;
+    private volatile StartupFacts? _facts;
+
+    private IReadOnlyList<string> UnheardSites =>
+        gate.HasPassedStartup && _facts is { HasTimedOut: true, PeerAcceptsWrites: false } facts ? facts.SilentSites : [];
+
+    /// <summary>Warns of each site that has neither answered at the start nor reported since. Thread-safe.</summary>
+    public IEnumerable<string> Warnings() => UnheardSites
+        .Where(name => survey.PromotableNodes.Any(node => node.Name == name && reports.IsSilent(node.Site)))
+        .Select(static name => $"this site has started without an answer from site {name}, which may have been promoted");
+
+    /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
+    public async Task BeginAsync(CancellationToken stopping)
+    {
+        SiteState site = leadership.Current;
+        _epochAtStart = site.Latest;
+        if (!site.ClaimsLeadership || (site.Leads && !survey.PromotableNodes.Any()))
+            await TryReportAsync(stopping);
+    }
+
+    /// <summary>Runs until cancelled. Call it after <see cref="BeginAsync"/>, once the replication port is bound.</summary>
+    public async Task RunAsync(CancellationToken stopping)
+    {
+        await WorkLoop.RunAsync(CheckAsync, [survey.Changed, leadership.Changed], time, logger, stopping);
+        await survey.StopAsync();
+    }
+
+    private async Task<TimeSpan> CheckAsync(CancellationToken stopping)
+    {
+        if (gate.Recovery.StartupBlock is not null)
+        {
+            bool hasSucceeded = await TryReportAsync(stopping);
+            survey.StoreObjections();
+            return hasSucceeded ? SiteSurvey.Interval : RetryDelay;
+        }
+
+        await survey.StopAsync();
+        survey.StoreObjections();
+        if (directory.MayLackWrites)
+            directory.SetMayLackWrites(false);
+        return Timeout.InfiniteTimeSpan;
+    }
+
+    private async Task<bool> TryReportAsync(CancellationToken stopping)
+    {
+        try
+        {
+            using CallDeadline deadline = deadlines.StartUnlimited(stopping);
+            await driver.RunAsync(() => new RecoveryEvent.StartupChecked(_facts = CollectFacts(stopping)), new PromoteRequest(), deadline);
+            foreach (string site in UnheardSites)
+                LogSilent(site);
+            return true;
+        }
+        catch (ServerException e) when (!stopping.IsCancellationRequested)
+        {
+            if (e.Message != _lastError)
+                LogFailed(_lastError = e.Message);
+            return false;
+        }
+    }
+
+    private StartupFacts CollectFacts(CancellationToken stopping)
+    {
+        SiteState site = leadership.Current;
+        StartupFacts facts = new(site, _epochAtStart)
+        {
+            IsCopy = directory.MayLackWrites,
+            HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.Site) ?? site.Site) != site.Site,
+        };
+        return site.ClaimsLeadership ? survey.AddResponses(facts, stopping) : facts;
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Leader site starts without an answer from site {Site}, which may have been promoted")]
+    private partial void LogSilent(string site);
+
+    [LoggerMessage(LogLevel.Error, "Automatic recovery failed; the node holds writes and tries again: {Reason}")]
+    private partial void LogFailed(string reason);
+}

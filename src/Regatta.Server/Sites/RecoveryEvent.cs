@@ -1,0 +1,44 @@
+using Regatta.Core;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>An input of <see cref="RecoveryState.Step"/>.</summary>
+internal abstract record RecoveryEvent
+{
+    private RecoveryEvent() { }
+
+    /// <summary>Repeated until the node may accept writes, or knows that its site follows another.</summary>
+    public sealed record StartupChecked(StartupFacts Facts) : RecoveryEvent;
+
+    public sealed record Requested(RecoveryCause Cause) : RecoveryEvent;
+
+    /// <param name="NeedsVotes">Whether there are witnesses, and the operator has not dismissed them. A catch-up can change this.</param>
+    public sealed record PhaseCompleted(bool NeedsVotes) : RecoveryEvent;
+
+    public sealed record PhaseFailed(string Error) : RecoveryEvent;
+}
+
+/// <summary>What a node has learned since its start. Only sites with the right to be promoted count, so no other can hold writes.</summary>
+/// <param name="EpochAtStart">The latest epoch that the node knew of when it had caught up with its site.</param>
+internal sealed record StartupFacts(SiteState Site, SiteEpoch EpochAtStart)
+{
+    /// <summary>Whether the node runs on a copied data directory.</summary>
+    public bool IsCopy { get; init; }
+
+    /// <summary>Whether another site has recently reported that it leads.</summary>
+    public bool HasLiveLeaderSite { get; init; }
+
+    public WriteBlockReason.RefusedBySite? Refusal { get; init; }
+
+    /// <summary>The sites that have writes of this site's epoch that are missing here.</summary>
+    public IReadOnlyList<string> SitesAhead { get; init; } = [];
+
+    public IReadOnlyList<string> SilentSites { get; init; } = [];
+
+    /// <summary>Whether <c>replication.start-wait</c> has passed.</summary>
+    public bool HasTimedOut { get; init; }
+
+    public bool PeerAcceptsWrites { get; init; }
+
+    public bool PeerKnowsNewerData { get; init; }
+}

@@ -1,0 +1,217 @@
+using Regatta.Core;
+using static Regatta.Server.Sites.WriteBlockReason;
+
+namespace Regatta.Server.Sites;
+
+// What happens between a disaster and the next write
+//
+// One site, the leader site, accepts writes. Its term of office is an epoch. The epoch is stored in the catalogue, which is the
+// replicated list of tables. After a disaster, the leader site might lack writes that clients have seen. Their revisions must never be
+// used again, so every table must first jump above them. That jump is a history break; it ends watches and leases.
+//
+//   1. A recovery begins. An operator asks for it (CauseOfRequest), or a node finds at its start that it is needed (DecideStartup).
+//   2. It saves what it can from other sites, and has the witnesses, if any, stop the former leader site (NextPhase).
+//   3. It commits one RecoveryRecord to the catalogue, together with the new epoch, if any (ChooseEpoch).
+//   4. Each table applies its part of that record as an entry of its own Raft log (MarkerFor).
+//   5. A table accepts writes only once it has done so (SiteBlock, TableBlock).
+//
+// Before step 3, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start. After
+// it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site lacks,
+// and follow it. RecoveryDriver and TableMarkers do the I/O. The model is tla/SiteEpochs.tla.
+
+internal enum RecoveryCause
+{
+    /// <summary><c>regatta site promote --force</c> at a site that does not accept writes.</summary>
+    ForcedPromotion,
+
+    /// <summary>The same command at a working leader site. It makes the other sites give up what this site lacks.</summary>
+    Repromotion,
+
+    /// <summary><c>regatta site promote --from-go-regatta</c>. Go Regatta cannot hand over, and might go on accepting writes.</summary>
+    GoTakeover,
+
+    /// <summary>Automatic: <c>regatta site recover</c> has rebuilt the leader site from one node's disk.</summary>
+    RebuiltSite,
+
+    /// <summary>
+    /// Automatic: the leader site has started from a copied directory or old disks. The epoch stays, so no other site discards data.
+    /// </summary>
+    OldData,
+}
+
+/// <summary>What the driver must do next.</summary>
+internal enum RecoveryPhase
+{
+    Idle,
+
+    /// <summary>Check that this site has a quorum, may lead, and has a plausible clock.</summary>
+    Validate,
+
+    /// <summary>Pause writes, and wait until this site has all that Go Regatta has.</summary>
+    DrainGoRegatta,
+
+    /// <summary>Pull the newest copy of the catalogue and of each table from the trusted sites that answer.</summary>
+    CatchUp,
+
+    /// <summary>Wait until the witnesses let no other site write. The reservation lapses if this node fails.</summary>
+    ReserveLease,
+
+    /// <summary>Pull what the former leader site has written since <see cref="CatchUp"/>.</summary>
+    FinalCatchUp,
+
+    /// <summary>Have the witnesses promise, durably, to refuse all epochs before the new one.</summary>
+    RequestVotes,
+
+    /// <summary>Commit the record and the new epoch in one entry.</summary>
+    CommitEpoch,
+
+    /// <summary>Commit the record alone. It has each table's floor: the revision that its break must reach.</summary>
+    CommitFloors,
+
+    /// <summary>Tell the former leader site, so that it stops writing before the operator sees success.</summary>
+    Announce,
+}
+
+/// <summary>The entry that a table must apply before it accepts writes.</summary>
+internal enum TableMarker
+{
+    None,
+
+    /// <summary>Enter the epoch. Nothing was lost: the leadership was handed over, or the table is new.</summary>
+    Epoch,
+    EpochAndBreak,
+    Break,
+}
+
+/// <summary>The recovery state machine of one node. It is immutable, does no I/O, and reads no clock.</summary>
+internal sealed record RecoveryState
+{
+    // Reached in 2089. It keeps a wrong clock from using up all epoch numbers.
+    private const long MaxClockEpoch = 2_000_000_000;
+
+    /// <summary>Why this node has not been allowed to accept writes since it started. Once null, it stays null.</summary>
+    public WriteBlockReason? StartupBlock { get; private init; } = new AskingSites([]);
+
+    public RecoveryPhase Phase { get; private init; }
+
+    /// <summary>Meaningless while the phase is <see cref="RecoveryPhase.Idle"/>.</summary>
+    public RecoveryCause Cause { get; private init; }
+
+    /// <summary>Decides what <c>regatta site promote --force</c> does. Null for nothing, which makes it safe to run again.</summary>
+    /// <param name="hasConflict">Whether another site or a witness cannot follow this site in its current epoch.</param>
+    /// <param name="bump">The value of <c>--bump-revision</c>, or 0. A repeated command has the same as <c>lastBump</c>.</param>
+    public static RecoveryCause? CauseOfRequest(bool acceptsAllWrites, bool hasConflict, long bump, long lastBump) =>
+        !acceptsAllWrites ? RecoveryCause.ForcedPromotion
+        : hasConflict || (bump != 0 && bump != lastBump) ? RecoveryCause.Repromotion
+        : null;
+
+    /// <summary>Applies an event. Only one recovery runs at a time: the first two events must come while the phase is idle.</summary>
+    public RecoveryState Step(RecoveryEvent recoveryEvent) => recoveryEvent switch
+    {
+        RecoveryEvent.StartupChecked(var facts) => StartupBlock is null ? this : DecideStartup(facts),
+        RecoveryEvent.Requested(var cause) => Begin(cause),
+        RecoveryEvent.PhaseCompleted(var needsVotes) => this with
+        {
+            Phase = NextPhase(needsVotes),
+            // Once it is committed, the record holds the writes, on all nodes.
+            StartupBlock = Phase is RecoveryPhase.CommitEpoch or RecoveryPhase.CommitFloors ? null : StartupBlock,
+        },
+        // The block stays, so the next startup check begins an automatic recovery again.
+        RecoveryEvent.PhaseFailed(var error) => this with
+        {
+            Phase = RecoveryPhase.Idle,
+            StartupBlock = StartupBlock is Recovering block ? block with { LastError = error } : StartupBlock,
+        },
+        _ => throw new ArgumentOutOfRangeException(nameof(recoveryEvent)),
+    };
+
+    private RecoveryState DecideStartup(StartupFacts facts)
+    {
+        SiteState site = facts.Site;
+        if (!site.ClaimsLeadership)
+        {
+            // Disks from before this site's own promotion look like a follower site's, until the site pulls that promotion again.
+            bool mightLead = site.Latest.Site == site.Site || (facts.IsCopy && !facts.HasLiveLeaderSite);
+            return mightLead ? this : this with { StartupBlock = null };
+        }
+
+        // An operator has decided, through another node of this site.
+        if (site.Own.IsForced && site.Own > facts.EpochAtStart)
+            return this with { StartupBlock = null };
+        // If a peer accepts writes, only this node has restarted, and holding its writes would protect nothing.
+        if (!facts.PeerAcceptsWrites && ReasonToWait(facts) is { } reason)
+            return this with { StartupBlock = reason };
+        return site.Role == SiteRole.Recovered ? BeginAutomatic(RecoveryCause.RebuiltSite)
+            : facts.IsCopy || facts.SitesAhead.Count > 0 ? BeginAutomatic(RecoveryCause.OldData)
+            : this with { StartupBlock = null };
+    }
+
+    // Silence times out, or one dead site would turn every restart into an outage. An objection waits for an operator.
+    private static WriteBlockReason? ReasonToWait(StartupFacts facts) => facts switch
+    {
+        { Refusal: { } refusal } => refusal,
+        { SilentSites.Count: > 0, HasTimedOut: false } => new AskingSites(facts.SilentSites),
+        // A rebuilt site expects to lack writes, and catches up.
+        { SitesAhead.Count: > 0, Site.Leads: true } => new NewerDataElsewhere(facts.SitesAhead),
+        { PeerKnowsNewerData: true } => new PeerHoldsWrites(),
+        _ => null,
+    };
+
+    private RecoveryState BeginAutomatic(RecoveryCause cause) =>
+        Begin(cause) with { StartupBlock = new Recovering(cause, (StartupBlock as Recovering)?.LastError) };
+
+    private RecoveryState Begin(RecoveryCause cause) =>
+        this with { Cause = cause, Phase = cause == RecoveryCause.OldData ? RecoveryPhase.CommitFloors : RecoveryPhase.Validate };
+
+    private RecoveryPhase NextPhase(bool needsVotes) => (Phase, Cause) switch
+    {
+        (RecoveryPhase.Validate, RecoveryCause.GoTakeover) => RecoveryPhase.DrainGoRegatta,
+        (RecoveryPhase.Validate, not RecoveryCause.Repromotion) => RecoveryPhase.CatchUp,
+        (RecoveryPhase.Validate or RecoveryPhase.CatchUp, _) => needsVotes ? RecoveryPhase.ReserveLease : RecoveryPhase.CommitEpoch,
+        (RecoveryPhase.ReserveLease, not RecoveryCause.Repromotion) => RecoveryPhase.FinalCatchUp,
+        (RecoveryPhase.ReserveLease or RecoveryPhase.FinalCatchUp, _) => RecoveryPhase.RequestVotes,
+        (RecoveryPhase.RequestVotes or RecoveryPhase.DrainGoRegatta, _) => RecoveryPhase.CommitEpoch,
+        (RecoveryPhase.CommitEpoch, _) => RecoveryPhase.Announce,
+        _ => RecoveryPhase.Idle,
+    };
+
+    /// <summary>Whether the running recovery must stop. An automatic one never outranks an operator's promotion.</summary>
+    /// <param name="rival">The highest epoch that a witness or a table has seen.</param>
+    public bool MustYield(SiteState site, SiteEpoch rival) =>
+        Cause == RecoveryCause.RebuiltSite && (site.Role != SiteRole.Recovered || (rival > site.Latest && rival.Site != site.Site));
+
+    /// <param name="maxUsed">The highest epoch number that a table, a witness or a conflicting site might have.</param>
+    public SiteEpoch ChooseEpoch(SiteState site, long maxUsed, DateTimeOffset now)
+    {
+        long next = Math.Max(site.Latest.Number, maxUsed) + 1;
+        long number = Cause switch
+        {
+            RecoveryCause.GoTakeover => 1,
+            RecoveryCause.RebuiltSite => next,
+            // The seconds since 2026, so that an operator's promotion also outranks those that this site has never heard of.
+            _ => Math.Max(next, Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, MaxClockEpoch)),
+        };
+        return new SiteEpoch(number, site.Site, site.Site);
+    }
+
+    public static TableMarker MarkerFor(SiteState site, TableProgress table)
+    {
+        if (!site.MustBegin(table))
+            return site.Leads && TableBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
+        // A new table might look unused only because its writes were lost.
+        bool mightLackWrites = site.IsNew(table) ? table.PredatesRecovery : site.Own.IsForced;
+        return mightLackWrites ? TableMarker.EpochAndBreak : TableMarker.Epoch;
+    }
+
+    /// <summary>Why this node accepts no writes at all, or null.</summary>
+    /// <param name="hasLease">Whether the witnesses currently confirm this site's epoch. True if there are none.</param>
+    public WriteBlockReason? SiteBlock(SiteState site, bool hasLease, bool hasMissedWitnesses) =>
+        !site.Leads ? new NotLeaderSite()
+        : StartupBlock ?? (hasMissedWitnesses ? new MissedWitnesses() : hasLease ? null : new NoLease());
+
+    /// <summary>Why one table of the leader site accepts no writes, or null. It checks its epoch again when it applies a write.</summary>
+    public static WriteBlockReason? TableBlock(SiteState site, TableProgress table) =>
+        !site.HasBegun(table) ? new AwaitingEpoch(site.IsNew(table))
+        : table.LastBreak < table.BreakFloor ? new AwaitingBreak()
+        : null;
+}

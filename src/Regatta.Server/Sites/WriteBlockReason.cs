@@ -1,0 +1,58 @@
+using Regatta.Security;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>Why a node refuses a write. <see cref="RecoveryState"/> decides it.</summary>
+internal abstract record WriteBlockReason
+{
+    private WriteBlockReason() { }
+
+    public sealed record NotLeaderSite : WriteBlockReason;
+
+    /// <param name="Sites">Empty until the node has chosen whom to ask.</param>
+    public sealed record AskingSites(IReadOnlyList<string> Sites) : WriteBlockReason;
+
+    public sealed record RefusedBySite(string Site, string Detail) : WriteBlockReason;
+
+    public sealed record NewerDataElsewhere(IReadOnlyList<string> Sites) : WriteBlockReason;
+
+    public sealed record PeerHoldsWrites : WriteBlockReason;
+
+    public sealed record Recovering(RecoveryCause Cause, string? LastError) : WriteBlockReason;
+
+    public sealed record MissedWitnesses : WriteBlockReason;
+
+    public sealed record NoLease : WriteBlockReason;
+
+    public sealed record AwaitingEpoch(bool IsNewTable) : WriteBlockReason;
+
+    public sealed record AwaitingBreak : WriteBlockReason;
+
+    /// <summary>Says what the site or the table is doing, and what the operator can do. The text fits after "it is".</summary>
+    public string Describe() => this switch
+    {
+        AskingSites([]) => "asking other sites whether one of them was promoted",
+        AskingSites(var sites) => $"asking {string.Join(", ", sites)} whether another site was promoted",
+        RefusedBySite(var site, var detail) => $"holding writes, because site {site} may have been promoted: {detail}. "
+            + $"To accept writes anyway, run {Override([site])}",
+        NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and site {sites[0]} has newer data. "
+            + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}. "
+            + $"To discard them, run {Override(sites)} at this site",
+        PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere (see `regatta status`)",
+        Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + Suffix(error),
+        Recovering(_, var error) => "holding writes until it has recorded a history break, because it has started from older data"
+            + Suffix(error),
+        MissedWitnesses => $"holding writes, because {SiteLease.Missed}",
+        NoLease => "waiting for a majority of its witnesses (see `regatta status`)",
+        AwaitingEpoch(IsNewTable: true) => "opening new tables",
+        AwaitingEpoch => "waiting for the last writes of the former leader site; "
+            + "if it is lost or was recovered, give them up with `regatta site promote --force`",
+        AwaitingBreak => "waiting for its history break, because the site has started from older data",
+        _ => "following another site",
+    };
+
+    private static string Suffix(string? error) => error is null ? "" : $": {error}";
+
+    private static string Override(IEnumerable<string> sites) =>
+        $"`regatta site promote --force --skip-sites {string.Join(',', sites.Select(UntrustedText.Argument))}`";
+}
