@@ -71,6 +71,27 @@ let private choice (name: string, isAtStandby: bool, options: string, expected: 
             do! Fleet.Start home
         })
 
+let private ownPromotion =
+    onlySimulated "a site on a copy from before its own forced promotion uses no revision twice" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            do! standby.Stop()
+            let restore = standby.CopyDisk()
+            do! standby.Start()
+            do! runAll standby.Run [ promote; "kv put key newer --wait-for home" ]
+            do! stopAll home
+            let! lost = standby.Put("other", "lost")
+            do! standby.Stop()
+            restore ()
+            do! Fleet.Start home
+            standby.Launch()
+            do! untilPrints "site home answers" (fun () -> standby.Run $"{promote} --dry-run")
+            do! standby.Run promote |> succeeds
+            let! next = standby.Put("other", "1")
+            Expect.isGreaterThan next lost "the next revision"
+            do! untilPrints "newer" (fun () -> standby.Run "kv get key")
+        })
+
 let private untrusted =
     onlySimulated "a site without the right 'promote' holds no writes, although it has newer data" (fun fleet ->
         task {
@@ -126,6 +147,7 @@ let tests =
             "lets the site catch up", false, "", "newer"
             "discards the newer writes", false, " --skip-sites standby", "old" ] do
           yield! List.map (choice decision) [ 1, true; 3, false ]
+      ownPromotion
       untrusted
       secondIncident ""
       secondIncident " --bump-revision 1"

@@ -21,8 +21,7 @@ let private commands =
 let private access =
     [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests; RegistrationTests.tests; AuditTests.tests ]
 
-let private lastDisk = [ LastDiskTests.tests; StartTests.tests
-      OldDiskTests.tests; WitnessTests.tests ]
+let private lastDisk = [ LastDiskTests.tests; StartTests.tests; OldDiskTests.tests; WitnessTests.tests ]
 
 let private health = [ DiagnosisTests.tests; StatusTests.tests ]
 

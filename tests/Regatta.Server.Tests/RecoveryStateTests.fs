@@ -18,7 +18,7 @@ let private rebuilt = SiteState(me, false, Nullable first) |> apply (SiteEvent.R
 
 let private check facts (state: RecoveryState) = state.Step(RecoveryEvent.StartupChecked facts)
 let private request cause = RecoveryState().Step(RecoveryEvent.Requested cause)
-let private started = RecoveryState() |> check (StartupFacts(leader, first))
+let private started = RecoveryState() |> check (StartupFacts(leader))
 
 let private nameOf (reason: WriteBlockReason | null) =
     match reason with
@@ -28,25 +28,24 @@ let private nameOf (reason: WriteBlockReason | null) =
 let private startups =
     let us, refusal = [| "us" |], WriteBlockReason.RefusedBySite("us", "it refuses")
 
-    [ "nobody objects", StartupFacts(leader, first), "none"
-      "its site follows", StartupFacts(follower, foreign, Refusal = refusal), "none"
-      "its disks lack the site's own promotion", StartupFacts(told forced leader, forced, HasLiveLeaderSite = true), "AskingSites"
-      "it follows on a copy, and hears no leader site", StartupFacts(follower, foreign, IsCopy = true), "AskingSites"
-      "it follows on a copy, and hears the leader site", StartupFacts(follower, foreign, IsCopy = true, HasLiveLeaderSite = true), "none"
-      "a site is silent", StartupFacts(leader, first, SilentSites = us, IsCopy = true), "AskingSites"
-      "a site stays silent", StartupFacts(leader, first, SilentSites = us, HasTimedOut = true), "none"
-      "a site refuses", StartupFacts(leader, first, Refusal = refusal, HasTimedOut = true), "RefusedBySite"
-      "a site is ahead", StartupFacts(leader, first, SitesAhead = us, HasTimedOut = true), "NewerDataElsewhere"
-      "a site is ahead of its copy", StartupFacts(leader, first, SitesAhead = us, IsCopy = true), "NewerDataElsewhere"
-      "a site is ahead in a forced epoch", StartupFacts(siteIn forced, forced, SitesAhead = us), "NewerDataElsewhere"
-      "a site is ahead after a handover", StartupFacts(siteIn appointed, first, SitesAhead = us), "NewerDataElsewhere"
-      "a peer has found newer data", StartupFacts(leader, first, PeerKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
-      "an operator has promoted its site", StartupFacts(siteIn forced, first, SitesAhead = us, IsCopy = true), "none"
-      "a peer accepts writes", StartupFacts(leader, first, SilentSites = us, PeerAcceptsWrites = true), "none"
-      "a peer accepts writes on old disks", StartupFacts(leader, first, SitesAhead = us, PeerAcceptsWrites = true), "Recovering OldData"
-      "it leads on a copy", StartupFacts(leader, first, IsCopy = true), "Recovering OldData"
-      "its site was rebuilt", StartupFacts(rebuilt, first, SitesAhead = us, IsCopy = true), "Recovering RebuiltSite"
-      "its rebuilt site is refused", StartupFacts(rebuilt, first, Refusal = refusal), "RefusedBySite" ]
+    [ "nobody objects", StartupFacts(leader), "none"
+      "its site follows", StartupFacts(follower, Refusal = refusal), "none"
+      "its disks lack the site's own promotion", StartupFacts(told forced leader, HasLiveLeaderSite = true), "AskingSites"
+      "it follows on a copy, and hears no leader site", StartupFacts(follower, IsCopy = true), "AskingSites"
+      "it follows on a copy, and hears the leader site", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true), "none"
+      "a site is silent", StartupFacts(leader, SilentSites = us, IsCopy = true), "AskingSites"
+      "a site stays silent", StartupFacts(leader, SilentSites = us, HasTimedOut = true), "none"
+      "a site refuses", StartupFacts(leader, Refusal = refusal, HasTimedOut = true), "RefusedBySite"
+      "a site is ahead", StartupFacts(leader, SitesAhead = us, HasTimedOut = true), "NewerDataElsewhere"
+      "a site is ahead of its copy", StartupFacts(leader, SitesAhead = us, IsCopy = true), "NewerDataElsewhere"
+      "a peer has found newer data", StartupFacts(leader, PeerKnowsNewerData = true, HasTimedOut = true), "PeerHoldsWrites"
+      "it has pulled its own promotion onto a copy", StartupFacts(siteIn forced, IsCopy = true), "Recovering OldData"
+      "its copy lacks a handover", StartupFacts(follower, IsCopy = true, HasLiveLeaderSite = true, IsHandingOver = true), "AskingSites"
+      "a peer accepts writes", StartupFacts(leader, SilentSites = us, PeerAcceptsWrites = true), "none"
+      "a peer accepts writes on old disks", StartupFacts(leader, SitesAhead = us, PeerAcceptsWrites = true), "Recovering OldData"
+      "it leads on a copy", StartupFacts(leader, IsCopy = true), "Recovering OldData"
+      "its site was rebuilt", StartupFacts(rebuilt, SitesAhead = us, IsCopy = true), "Recovering RebuiltSite"
+      "its rebuilt site is refused", StartupFacts(rebuilt, Refusal = refusal), "RefusedBySite" ]
     |> List.map (fun (name, facts, expected) ->
         testCase $"a starting node's block is {expected} if {name}" (fun () ->
             let state = RecoveryState() |> check facts
@@ -77,7 +76,7 @@ let private phases =
 
 let private retry =
     testCase "a failed automatic recovery holds writes, keeps its error, and begins again" (fun () ->
-        let facts = StartupFacts(leader, first, IsCopy = true)
+        let facts = StartupFacts(leader, IsCopy = true)
         let again = (check facts (RecoveryState())).Step(RecoveryEvent.PhaseFailed "disk full") |> check facts
         Expect.equal again.Phase RecoveryPhase.CommitFloors "the phase"
         Expect.stringEnds ((nonNull again.StartupBlock).Describe()) "disk full" "the block")
@@ -95,12 +94,14 @@ let private requests =
             Expect.equal (Option.ofNullable cause) expected $"{(acceptsWrites, hasConflict, bump)}")
 
 let private rivals =
-    testCase "only an automatic recovery yields to another site's promotion" (fun () ->
+    testCase "only a forced promotion does not yield to another site's promotion" (fun () ->
         let automatic = request RecoveryCause.RebuiltSite
         Expect.isFalse (automatic.MustYield(rebuilt, first)) "no rival"
         Expect.isFalse (automatic.MustYield(rebuilt, forced)) "its own earlier attempt"
         Expect.isTrue (automatic.MustYield(rebuilt, foreign)) "a witness knows of one"
         Expect.isTrue (automatic.MustYield(told foreign rebuilt, first)) "the site has heard of one"
+        Expect.isFalse ((request RecoveryCause.Repromotion).MustYield(leader, foreign)) "a leader site"
+        Expect.isTrue ((request RecoveryCause.Repromotion).MustYield(follower, first)) "a replaced leader site"
         Expect.isFalse ((request RecoveryCause.ForcedPromotion).MustYield(rebuilt, foreign)) "an operator's")
 
 let private epochs =
@@ -139,7 +140,9 @@ let private tables =
       "that looks new on old disks", siteIn appointed, created true, TableMarker.EpochAndBreak, "AwaitingEpoch" ]
     |> List.map (fun (name, site, table, marker, block) ->
         testCase $"a table {name} gets the marker {marker}" (fun () ->
-            let actual = RecoveryState.MarkerFor(site, table), nameOf (RecoveryState.TableBlock(site, table))
-            Expect.equal actual (marker, block) "marker and block"))
+            let actual = started.MarkerFor(site, table), nameOf (RecoveryState.TableBlock(site, table))
+            Expect.equal actual (marker, block) "marker and block"
+            Expect.equal (RecoveryState().MarkerFor(site, table)) TableMarker.None "during the startup check"
+            Expect.equal ((request RecoveryCause.OldData).MarkerFor(site, table)) marker "when the floors are committed"))
 
 let tests = testList "Recovery state" (startups @ phases @ tables @ [ retry; requests; rivals; epochs; siteBlocks ])

@@ -1,5 +1,3 @@
-using Regatta.Core;
-
 namespace Regatta.Server.Sites;
 
 /// <summary>An input of <see cref="RecoveryState.Step"/>.</summary>
@@ -19,14 +17,16 @@ internal abstract record RecoveryEvent
 }
 
 /// <summary>What a node has learned since its start. Only sites with the right to be promoted count, so no other can hold writes.</summary>
-/// <param name="EpochAtStart">The latest epoch that the node knew of when it had caught up with its site.</param>
-internal sealed record StartupFacts(SiteState Site, SiteEpoch EpochAtStart)
+internal sealed record StartupFacts(SiteState Site)
 {
     /// <summary>Whether the node runs on a copied data directory.</summary>
     public bool IsCopy { get; init; }
 
     /// <summary>Whether another site has recently reported that it leads.</summary>
     public bool HasLiveLeaderSite { get; init; }
+
+    /// <summary>Whether this site has begun the latest epoch, but its catalogue or a table here has not entered it.</summary>
+    public bool IsHandingOver { get; init; }
 
     public WriteBlockReason.RefusedBySite? Refusal { get; init; }
 

@@ -130,14 +130,11 @@ internal sealed record RecoveryState
         SiteState site = facts.Site;
         if (!site.ClaimsLeadership)
         {
-            // Disks from before this site's own promotion look like a follower site's, until the site pulls that promotion again.
-            bool mightLead = site.Latest.Site == site.Site || (facts.IsCopy && !facts.HasLiveLeaderSite);
-            return mightLead ? this : this with { StartupBlock = null };
+            // Disks from before this site's own promotion or handover look like a follower site's, until it pulls that epoch again.
+            bool mightWrite = site.Latest.Site == site.Site || (facts.IsCopy && (!facts.HasLiveLeaderSite || facts.IsHandingOver));
+            return mightWrite ? this : this with { StartupBlock = null };
         }
 
-        // An operator has decided, through another node of this site.
-        if (site.Own.IsForced && site.Own > facts.EpochAtStart)
-            return this with { StartupBlock = null };
         // If a peer accepts writes, only this node has restarted, and holding its writes would protect nothing.
         if (!facts.PeerAcceptsWrites && ReasonToWait(facts) is { } reason)
             return this with { StartupBlock = reason };
@@ -177,8 +174,13 @@ internal sealed record RecoveryState
 
     /// <summary>Whether the running recovery must stop. An automatic one never outranks an operator's promotion.</summary>
     /// <param name="rival">The highest epoch that a witness or a table has seen.</param>
-    public bool MustYield(SiteState site, SiteEpoch rival) =>
-        Cause == RecoveryCause.RebuiltSite && (site.Role != SiteRole.Recovered || (rival > site.Latest && rival.Site != site.Site));
+    public bool MustYield(SiteState site, SiteEpoch rival) => Cause switch
+    {
+        RecoveryCause.RebuiltSite => site.Role != SiteRole.Recovered || (rival > site.Latest && rival.Site != site.Site),
+        // It has not caught up, because this site was thought to lead.
+        RecoveryCause.Repromotion => !site.Leads,
+        _ => false,
+    };
 
     /// <param name="maxUsed">The highest epoch number that a table, a witness or a conflicting site might have.</param>
     public SiteEpoch ChooseEpoch(SiteState site, long maxUsed, DateTimeOffset now)
@@ -194,8 +196,11 @@ internal sealed record RecoveryState
         return new SiteEpoch(number, site.Site, site.Site);
     }
 
-    public static TableMarker MarkerFor(SiteState site, TableProgress table)
+    public TableMarker MarkerFor(SiteState site, TableProgress table)
     {
+        // On old disks, a marker would fork a history that has one already, and hide that other sites are ahead.
+        if (StartupBlock is not null && Phase != RecoveryPhase.CommitFloors)
+            return TableMarker.None;
         if (!site.MustBegin(table))
             return site.Leads && TableBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
         // A new table might look unused only because its writes were lost.

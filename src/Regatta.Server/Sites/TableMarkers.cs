@@ -35,7 +35,7 @@ internal sealed partial class TableMarkers(
     }
 
     // Any node proposes a plain break, because the table's Raft leader might run 1.0.0-rc.1, which knows no floors.
-    private TableMarker MarkerToPropose(SiteState site, ServedTable table) => RecoveryState.MarkerFor(site, gate.ProgressOf(table)) switch
+    private TableMarker MarkerToPropose(SiteState site, ServedTable table) => gate.Recovery.MarkerFor(site, gate.ProgressOf(table)) switch
     {
         TableMarker.Break when table.Group.LeaderNodeId != 0 => TableMarker.Break,
         var marker => table.Group.LeaderNodeId == options.RaftNodeId ? marker : TableMarker.None,

@@ -40,6 +40,9 @@ internal sealed class SiteSurvey(
     public IEnumerable<SiteNodeRecord> PromotableNodes =>
         gossip.Known().Where(node => node.Site != leadership.Site && rights.MayLead(node));
 
+    /// <summary>Whether the responses are about an earlier epoch.</summary>
+    public bool IsOutdated => _epochNumber != catalogue.Epoch.Number;
+
     /// <summary>Adds the responses so far to the facts. The first call starts the survey.</summary>
     public StartupFacts AddResponses(StartupFacts facts, CancellationToken stopping)
     {
@@ -71,6 +74,7 @@ internal sealed class SiteSurvey(
         await polling.Loops.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         polling.Stopping.Dispose();
         _responses.Clear();
+        _peers = [];
     }
 
     /// <exception cref="IOException">The caller must try again.</exception>
@@ -178,7 +182,8 @@ internal sealed class SiteSurvey(
             return true;
         foreach (InventoryTable row in remote.Tables)
         {
-            if (served.Snapshot.Find((long)row.Incarnation) is { } table && leadership.HasBegun(table)
+            // In a handover, other sites are ahead until the table has entered the epoch.
+            if (served.Snapshot.Find((long)row.Incarnation) is { } table && (leadership.HasBegun(table) || catalogue.Epoch.IsForced)
                 && await LacksAsync(table.Group, row))
                 return true;
         }

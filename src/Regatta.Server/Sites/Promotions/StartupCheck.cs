@@ -4,7 +4,6 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Reports;
 using Regatta.Storage.DataDirectory;
-using SiteEpoch = Regatta.Core.SiteEpoch;
 
 namespace Regatta.Server.Sites.Promotions;
 
@@ -12,11 +11,10 @@ namespace Regatta.Server.Sites.Promotions;
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartupCheck(
     SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, SiteSurvey survey, TableCatalogue catalogue, LatestReports reports,
-    NodeDirectory directory, CallDeadlines deadlines, TimeProvider time, ILogger<StartupCheck> logger)
+    ServedTables served, NodeDirectory directory, CallDeadlines deadlines, TimeProvider time, ILogger<StartupCheck> logger)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    private SiteEpoch _epochAtStart;
     private string? _lastError;
     private volatile StartupFacts? _facts;
 
@@ -32,7 +30,6 @@ internal sealed partial class StartupCheck(
     public async Task BeginAsync(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
-        _epochAtStart = site.Latest;
         if (!site.ClaimsLeadership || (site.Leads && !survey.PromotableNodes.Any()))
             await TryReportAsync(stopping);
     }
@@ -48,6 +45,8 @@ internal sealed partial class StartupCheck(
     {
         if (gate.Recovery.StartupBlock is not null)
         {
+            if (survey.IsOutdated)
+                await survey.StopAsync();
             bool hasSucceeded = await TryReportAsync(stopping);
             survey.StoreObjections();
             return hasSucceeded ? SiteSurvey.Interval : RetryDelay;
@@ -81,10 +80,12 @@ internal sealed partial class StartupCheck(
     private StartupFacts CollectFacts(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
-        StartupFacts facts = new(site, _epochAtStart)
+        StartupFacts facts = new(site)
         {
             IsCopy = directory.MayLackWrites,
             HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.Site) ?? site.Site) != site.Site,
+            IsHandingOver = site.Latest.By == site.Site
+                && (site.Own != site.Latest || served.Snapshot.Tables.Any(table => site.MustBegin(gate.ProgressOf(table)))),
         };
         return site.ClaimsLeadership ? survey.AddResponses(facts, stopping) : facts;
     }
