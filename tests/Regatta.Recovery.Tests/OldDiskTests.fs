@@ -121,6 +121,19 @@ let private secondIncident (options: string) =
                 do! untilPrints "old" (fun () -> standby.Run "kv get key")
         })
 
+let private fenced =
+    onlySimulated "a plain restart holds no writes for a site that an earlier restore has fenced" (fun fleet ->
+        task {
+            let! home, standby = twoSites fleet 1
+            let! _ = rollBack home standby false [ "table create a"; "table create b"; "kv put key 1 -t b --wait-for standby" ]
+            do! home.Head.StartUnawareOf [ standby ]
+            let! before = home.Head.Put("key", "later")
+            do! stopAll home
+            do! Fleet.Start home
+            let! after = home.Head.Put("key", "latest")
+            Expect.equal after (before + 1L) "there is no further break"
+        })
+
 let private rivals (knowsFirst: bool) =
     let name = if knowsFirst then "are not reported as rivals if one knew of the other" else "that did not know of each other are reported"
 
@@ -151,6 +164,7 @@ let tests =
       untrusted
       secondIncident ""
       secondIncident " --bump-revision 1"
+      fenced
       rivals true
       rivals false ]
     |> List.map Tier.medium

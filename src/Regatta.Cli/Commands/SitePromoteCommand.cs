@@ -153,7 +153,7 @@ internal static class SitePromoteCommand
         if (plan.Leads)
         {
             run.Warn("this site is the leader site and accepts writes; nothing was changed"
-                + (request is { Force: true, BumpRevision: > 0 } ? ". To advance revisions again, use a different --bump-revision" : ""));
+                + (request.Force ? ". To begin a new epoch anyway, add a --bump-revision that differs from the last one" : ""));
             WarnOfUnconfirmed(run, plan.UnconfirmedAddresses);
             return false;
         }

@@ -62,7 +62,8 @@ internal sealed partial class HistoryBreaks(
             throw ServerError.Precondition(
                 $"this node's clock shows the year {now.Year}, which must be wrong. "
                     + "A recovery computes the next revision from the time, so that lost revision numbers are not reused; "
-                    + "set the clock, or use --bump-revision COUNT with a count above every revision that clients have seen").ToException();
+                    + "set the clock, or promote or restore with --bump-revision COUNT, above every revision that clients have seen")
+                .ToException();
         }
     }
 

@@ -19,7 +19,7 @@ internal abstract record RecoveryEvent
 /// <summary>What a node has learned since its start. Only sites with the right to be promoted count, so no other can hold writes.</summary>
 internal sealed record StartupFacts(SiteState Site)
 {
-    /// <summary>Whether the node runs on a copied data directory.</summary>
+    /// <summary>Whether this node or a starting peer runs on a copied data directory.</summary>
     public bool IsCopy { get; init; }
 
     /// <summary>Whether another site has recently reported that it leads.</summary>

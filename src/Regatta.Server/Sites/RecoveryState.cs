@@ -5,19 +5,28 @@ namespace Regatta.Server.Sites;
 
 // What happens between a disaster and the next write
 //
-// One site, the leader site, accepts writes. Its term of office is an epoch. The epoch is stored in the catalogue, which is the
-// replicated list of tables. After a disaster, the leader site might lack writes that clients have seen. Their revisions must never be
-// used again, so every table must first jump above them. That jump is a history break; it ends watches and leases.
+// One site, the leader site, accepts writes. Its term of office is an epoch, which is stored in the catalogue: the replicated list of
+// tables. Optionally, a majority of several sites, the witnesses, must also grant it a short lease. A trusted site is one that may be
+// promoted, and a peer is another node of this site.
 //
-//   1. A recovery begins. An operator asks for it (CauseOfRequest), or a node finds at its start that it is needed (DecideStartup).
-//   2. It saves what it can from other sites, and has the witnesses, if any, stop the former leader site (NextPhase).
-//   3. It commits one RecoveryRecord to the catalogue, together with the new epoch, if any (ChooseEpoch).
+// After a disaster, the leader site might lack writes that clients have seen. Their revisions must never be used again, so every table
+// first makes a history break: it ends its watches and locks, and jumps to the current time, counted in revisions. No table ever outruns
+// that clock, so the jump also clears revisions that nobody here has seen. If the clock is wrong, --bump-revision adds to the jump.
+//
+//   1. A recovery begins. An operator asks for it (CauseOfRequest), or a starting node finds that it is needed (DecideStartup).
+//      If a trusted site refuses that node or has newer data, the node holds writes until an operator decides (ReasonToWait).
+//   2. It runs the phases of its cause (NextPhase). Those in brackets are for witnesses, and stop the former leader site.
+//        ForcedPromotion, RebuiltSite   Validate, CatchUp, [ReserveLease, FinalCatchUp, RequestVotes], CommitEpoch, Announce
+//        Repromotion                    Validate, [ReserveLease, RequestVotes], CommitEpoch, Announce
+//        GoTakeover                     Validate, DrainGoRegatta, CommitEpoch, Announce
+//        OldData                        CommitFloors
+//   3. The commit writes one RecoveryRecord to the catalogue, together with the new epoch, if any (ChooseEpoch).
 //   4. Each table applies its part of that record as an entry of its own Raft log (MarkerFor).
 //   5. A table accepts writes only once it has done so (SiteBlock, TableBlock).
 //
-// Before step 3, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start. After
-// it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site lacks,
-// and follow it. RecoveryDriver and TableMarkers do the I/O. The model is tla/SiteEpochs.tla.
+// Before the commit, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start.
+// After it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site
+// lacks, and follow it. RecoveryDriver and TableMarkers do the I/O. The model is tla/SiteEpochs.tla.
 
 internal enum RecoveryCause
 {
@@ -135,7 +144,7 @@ internal sealed record RecoveryState
             return mightWrite ? this : this with { StartupBlock = null };
         }
 
-        // If a peer accepts writes, only this node has restarted, and holding its writes would protect nothing.
+        // If a peer accepts writes, waiting protects nothing. If the disks turn out to be old, only a prompt break helps then.
         if (!facts.PeerAcceptsWrites && ReasonToWait(facts) is { } reason)
             return this with { StartupBlock = reason };
         return site.Role == SiteRole.Recovered ? BeginAutomatic(RecoveryCause.RebuiltSite)
@@ -193,7 +202,7 @@ internal sealed record RecoveryState
             // The seconds since 2026, so that an operator's promotion also outranks those that this site has never heard of.
             _ => Math.Max(next, Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, MaxClockEpoch)),
         };
-        return new SiteEpoch(number, site.Site, site.Site);
+        return new SiteEpoch(number, site.Site, By: site.Site);
     }
 
     public TableMarker MarkerFor(SiteState site, TableProgress table)

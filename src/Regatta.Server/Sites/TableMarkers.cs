@@ -16,8 +16,9 @@ internal sealed partial class TableMarkers(
 {
     private const int Parallelism = 8;
 
-    // Short, because writes wait for the marker.
-    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
+    // An epoch is retried sooner, because a planned promotion waits for it.
+    private static readonly TimeSpan EpochRetryDelay = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan BreakRetryDelay = TimeSpan.FromMilliseconds(250);
 
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(ProposeMissingAsync, [served.Published, leaders.Changed, leadership.Changed], time, logger, stopping);
@@ -29,9 +30,11 @@ internal sealed partial class TableMarkers(
         ServedTable[] unmarked = [.. served.Snapshot.Tables.Where(table => MarkerToPropose(site, table) != TableMarker.None)];
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
         await Parallel.ForEachAsync(unmarked, parallel, (table, token) => ProposeAsync(site, table, token));
+        if (unmarked.Length > 0)
+            return unmarked.All(leadership.HasBegun) ? BreakRetryDelay : EpochRetryDelay;
         // Installing a snapshot can take a table back to before its marker, and raises no signal.
         bool mightMark = site.Own.By == site.Site || site.Own.Site == site.Site || (site.Leads && catalogue.RecoveryRevision > 0);
-        return unmarked.Length > 0 ? RetryDelay : mightMark ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan;
+        return mightMark ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan;
     }
 
     // Any node proposes a plain break, because the table's Raft leader might run 1.0.0-rc.1, which knows no floors.

@@ -38,7 +38,8 @@ internal abstract record WriteBlockReason
         NewerDataElsewhere(var sites) => $"holding writes, because it has started from old disks, and site {sites[0]} has newer data. "
             + $"To keep those writes, run `regatta site promote --force` at site {sites[0]}. "
             + $"To discard them, run {Override(sites)} at this site",
-        PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere (see `regatta status`)",
+        PeerHoldsWrites => "holding writes, because another of its nodes has found newer data elsewhere. "
+            + "To catch up and accept writes, run `regatta site promote --force`",
         Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + Suffix(error),
         Recovering(_, var error) => "holding writes until it has recorded a history break, because it has started from older data"
             + Suffix(error),

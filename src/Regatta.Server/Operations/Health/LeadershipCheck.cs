@@ -27,11 +27,12 @@ internal sealed class LeadershipCheck(
             .. Findings.Of(Kind.Access, gossip.Warnings()),
             .. Findings.Of(Kind.Witnesses, renewal.Warnings(mayBeLocalFault)),
             .. Findings.Of(Kind.Unchecked, startup.Warnings()),
+            .. startup.OldDiskFindings(),
             .. RivalPromotions(),
             .. DiscardedWrites(),
         ];
-        // Other nodes act on this kind: it holds the writes of those that are starting, and lets any begin a new epoch.
-        if (((gate.StartupBlock as WriteBlockReason.NewerDataElsewhere)?.Describe() ?? conflicts.Message) is { } conflict)
+        // With this finding in the site's report, any node begins a new epoch on request.
+        if (gate.HasPassedStartup && conflicts.Message is { } conflict)
             findings.Add(Findings.Of(Kind.Diverged, conflict));
         if (gossip.MayHaveLostDisks)
             findings.Add(Findings.Of(Kind.Other, LostDisksMessage));

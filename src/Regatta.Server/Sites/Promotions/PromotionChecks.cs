@@ -52,7 +52,7 @@ internal sealed class PromotionChecks(
     {
         catchUp.ThrowIfLimited();
         SiteState site = leadership.Current;
-        bool needsAddress = cause != RecoveryCause.Repromotion && !(site.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty);
+        bool needsAddress = cause != RecoveryCause.Repromotion && !(site.ClaimsLeadership && catalogue.SiteNodes().IsEmpty);
         if (needsAddress && !gossip.HasAddress)
             throw NoAddress.ToException();
         // Granting the right 'promote' is a write, so a leader site that holds writes could never get it.

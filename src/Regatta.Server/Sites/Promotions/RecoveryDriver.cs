@@ -22,10 +22,14 @@ internal sealed partial class RecoveryDriver(
     /// <exception cref="ServerException">A phase has failed. The recovery can be repeated.</exception>
     public async Task<PromoteResponse> RunAsync(Func<RecoveryEvent> getEvent, PromoteRequest request, CallDeadline deadline)
     {
+        bool wasPromotingItself = gate.StartupBlock is WriteBlockReason.Recovering { Cause: RecoveryCause.RebuiltSite };
         await Mutex.WaitAsync(deadline.Token);
         Attempt attempt = new(request, deadline);
         try
         {
+            // The automatic recovery has done what the operator asks for.
+            if (wasPromotingItself && gate.HasPassedStartup)
+                return attempt.Response;
             for (gate.Apply(getEvent()); gate.Recovery is { Phase: not RecoveryPhase.Idle } state;)
             {
                 LogPhase(state.Cause, state.Phase);
@@ -85,6 +89,7 @@ internal sealed partial class RecoveryDriver(
                 await writer.CommitForcedAsync(epoch, (long)request.BumpRevision, () => ChangesWith(epoch, state, attempt), deadline);
                 break;
             case RecoveryPhase.CommitFloors:
+                breaks.ThrowIfClockIsWrong(bump: 0);
                 await writer.CommitFloorsAsync(deadline);
                 break;
             case RecoveryPhase.Announce:

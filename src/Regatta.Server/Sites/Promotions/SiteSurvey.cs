@@ -12,7 +12,6 @@ using Regatta.Server.Sites.Members;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Tables;
-using FindingKind = Regatta.Protocol.V1Ext.HealthFinding.Types.Kind;
 
 namespace Regatta.Server.Sites.Promotions;
 
@@ -31,7 +30,7 @@ internal sealed class SiteSurvey(
 
     private readonly ConcurrentDictionary<SiteNodeRecord, Response> _responses = new();
     private HashSet<string> _storedLines = [.. File.Exists(directory.RefusalsPath) ? File.ReadAllLines(directory.RefusalsPath) : []];
-    private volatile NodeHealth[] _peers = [];
+    private volatile PeerFacts _peers = new();
     private Polling? _polling;
     private long _epochNumber;
 
@@ -59,8 +58,9 @@ internal sealed class SiteSurvey(
             SilentSites =
                 [.. polling.Sites.Where(site => 2 * site.Count(responses.ContainsKey) <= site.Length).Select(static site => site[0].Name)],
             HasTimedOut = time.GetElapsedTime(polling.StartedAt) >= options.ReplicationStartWait,
-            PeerAcceptsWrites = _peers.Any(static peer => peer.AcceptsWrites),
-            PeerKnowsNewerData = _peers.Any(static peer => peer.Findings.Any(static finding => finding.Kind == FindingKind.Diverged)),
+            IsCopy = facts.IsCopy || _peers.IsCopy,
+            PeerAcceptsWrites = _peers.AcceptsWrites,
+            PeerKnowsNewerData = _peers.KnowsNewerData,
         };
     }
 
@@ -74,7 +74,7 @@ internal sealed class SiteSurvey(
         await polling.Loops.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         polling.Stopping.Dispose();
         _responses.Clear();
-        _peers = [];
+        _peers = new PeerFacts();
     }
 
     /// <exception cref="IOException">The caller must try again.</exception>
@@ -116,9 +116,10 @@ internal sealed class SiteSurvey(
     {
         for (; ; await Task.Delay(Interval, time, stopping))
         {
-            var peers = await rpc.AskOthersAsync(new NodeRequest { Health = new() }, Interval, stopping);
-            _peers = [.. peers.Select(static peer => peer.Answer.Health).OfType<NodeHealth>()];
-            if (_peers.Length > 0)
+            var responses = await rpc.AskOthersAsync(new NodeRequest { Health = new() }, Interval, stopping);
+            PeerFacts before = _peers;
+            _peers = responses.Select(static peer => peer.Answer.Health).OfType<NodeHealth>().Aggregate(before, PeerFacts.Merge);
+            if (_peers != before)
                 Changed.Raise();
         }
     }
@@ -178,17 +179,19 @@ internal sealed class SiteSurvey(
         // At a shared address, any node answers the gossip. Only this response shows that the node itself knows of no promotion.
         if (target != 0 && (remote.Node?.NodeId != target || CommandMessages.Read(remote.Catalogue?.Epoch) > leadership.Latest))
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"node {target} has not confirmed this site's epoch");
-        if (remote.Catalogue is { } remoteCatalogue && await LacksAsync(catalogue.Group, remoteCatalogue))
+        // A site whose tables lack the latest recovery's breaks was fenced by it. Its catalogue can be longer, but is not newer.
+        bool isFenced = catalogue.Recovery.Floors is { } floors && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
+        if (!isFenced && remote.Catalogue is { } remoteCatalogue && await LacksAsync(catalogue.Group, remoteCatalogue))
             return true;
         foreach (InventoryTable row in remote.Tables)
         {
-            // In a handover, other sites are ahead until the table has entered the epoch.
-            if (served.Snapshot.Find((long)row.Incarnation) is { } table && (leadership.HasBegun(table) || catalogue.Epoch.IsForced)
-                && await LacksAsync(table.Group, row))
+            if (served.Snapshot.Find((long)row.Incarnation) is { } table && !AwaitsHandover(table) && await LacksAsync(table.Group, row))
                 return true;
         }
 
         return false;
+
+        bool AwaitsHandover(ServedTable table) => !leadership.HasBegun(table) && !leadership.IsNew(table) && !catalogue.Epoch.IsForced;
 
         async Task<bool> LacksAsync(ITableGroup group, InventoryTable row)
         {

@@ -26,6 +26,11 @@ internal sealed partial class StartupCheck(
         .Where(name => survey.PromotableNodes.Any(node => node.Name == name && reports.IsSilent(node.Site)))
         .Select(static name => $"this site has started without an answer from site {name}, which may have been promoted");
 
+    /// <summary>Reports old disks while they hold this node's writes. Thread-safe.</summary>
+    public IEnumerable<HealthFinding> OldDiskFindings() => gate is { IsLeaderSite: true, StartupBlock: not null }
+        ? PeerFacts.FindingsOf(directory.MayLackWrites, _facts is { } facts && facts.Site.Own == catalogue.Epoch ? facts.SitesAhead : [])
+        : [];
+
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
     public async Task BeginAsync(CancellationToken stopping)
     {

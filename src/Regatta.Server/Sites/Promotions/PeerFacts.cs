@@ -1,0 +1,29 @@
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Sites.Reports;
+using static Regatta.Protocol.V1Ext.HealthFinding.Types;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// What a starting node has read in the health of the site's other nodes. A fact stays true if the peer then falls silent, so that the
+/// first node to time out cannot end another's hold.
+/// </summary>
+internal sealed record PeerFacts(bool AcceptsWrites = false, bool IsCopy = false, bool KnowsNewerData = false)
+{
+    /// <summary>Returns the findings of a starting node that <see cref="Merge"/> reads at its peers.</summary>
+    public static IEnumerable<HealthFinding> FindingsOf(bool isCopy, IReadOnlyList<string> sitesAhead)
+    {
+        if (sitesAhead.Count > 0)
+            yield return Findings.Of(Kind.Diverged, new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe());
+        if (isCopy)
+            yield return Findings.Of(Kind.LostWrites, "its data directory is a copy, and may lack writes");
+    }
+
+    public static PeerFacts Merge(PeerFacts facts, NodeHealth peer) => peer.AcceptsWrites ? facts with { AcceptsWrites = true } : facts with
+    {
+        // Findings about earlier losses have the quarantine directory as their detail.
+        IsCopy = facts.IsCopy || peer.Findings.Any(static finding => finding is { Kind: Kind.LostWrites, Detail: "" }),
+        KnowsNewerData = facts.KnowsNewerData || peer.Findings.Any(static finding => finding.Kind == Kind.Diverged),
+    };
+}
