@@ -5,22 +5,26 @@ import { shown } from './bytes.js'
 import { badge, element, notice, searchBox, section, table, write } from './page.js'
 import { count, exactTime } from './text.js'
 
+/** @type {(keyof v1ext.AccessRule)[]} */
 const rights = ['admin', 'read', 'write', 'release', 'hotfix', 'reject', 'follow', 'forward', 'promote']
 
+/** @param {v1ext.AccessRule} rule */
 const rightsOf = rule => rights.filter(right => rule[right])
 
+/** @param {v1ext.AccessRule} rule */
 const row = rule => [
   rule.who === '*' ? '* (everyone)' : rule.who, rule.tables === '*' ? 'all tables' : element('code', {}, rule.tables),
   rule.prefix ? element('code', {}, `${shown(atob(rule.prefix))}…`) : 'all keys',
   element('div', { class: 'bar' }, ...rightsOf(rule).map(right => badge(right === 'admin' ? 'late' : 'soft', right)))]
 
+/** @returns {Page} */
 export function access() {
   const more = element('p', { class: 'soft' })
   const open = notice('late')
   const search = searchBox('Search rules', () => show())
   const rows = table('Access rules', [['Who'], ['Tables'], ['Keys'], ['Rights']], 'stacked')
   const owners = element('p')
-  let all
+  /** @type {v1ext.AccessRule[]} */ let all
 
   function show() {
     const found = all?.filter(rule => [rule.who, rule.tables, ...rightsOf(rule)].some(text => text.includes(search.input.value.trim())))
@@ -28,6 +32,7 @@ export function access() {
   }
 
   // Asks only once, because each call is a line in the audit log.
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     if (all) return
     const { rules = [], tokens = [] } = await call('regatta.v1ext.Access/List', {}, signal)

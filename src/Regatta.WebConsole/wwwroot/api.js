@@ -3,6 +3,7 @@
 import { currentToken } from './session.js'
 
 export class ApiError extends Error {
+  /** @param {{ code: string, message: string, details?: { debug: { reason: string } }[] }} error */
   constructor({ code, message, details }) {
     super(message)
     this.code = code
@@ -10,9 +11,20 @@ export class ApiError extends Error {
   }
 }
 
-/** The headers that describe a write, like a commit message. */
+/**
+ * The headers that describe a write, like a commit message.
+ * @param {string} text
+ */
 export const withMessage = text => text ? { 'regatta-message': encodeURIComponent(text) } : {}
 
+/**
+ * @template {keyof UnaryMethods} Method
+ * @param {Method} method
+ * @param {UnaryMethods[Method]['request']} request
+ * @param {AbortSignal} [signal]
+ * @param {Record<string, string>} [headers]
+ * @returns {Promise<UnaryMethods[Method]['response']>}
+ */
 export async function call(method, request = {}, signal, headers) {
   const reply = await post(method, 'application/json', JSON.stringify(request), signal, headers)
   const body = await reply.json()
@@ -20,7 +32,14 @@ export async function call(method, request = {}, signal, headers) {
   return body
 }
 
-/** The messages of a stream that has one request. */
+/**
+ * The messages of a stream that has one request.
+ * @template {keyof StreamMethods} Method
+ * @param {Method} method
+ * @param {StreamMethods[Method]['request']} request
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<StreamMethods[Method]['response']>}
+ */
 export async function* stream(method, request, signal) {
   const json = new TextEncoder().encode(JSON.stringify(request))
   const frame = new Uint8Array(5 + json.length)
@@ -42,6 +61,13 @@ export async function* stream(method, request, signal) {
   }
 }
 
+/**
+ * @param {string} method
+ * @param {string} type
+ * @param {BodyInit} body
+ * @param {AbortSignal} signal
+ * @param {Record<string, string>} [more]
+ */
 async function post(method, type, body, signal, more) {
   const token = await currentToken()
   // An open tab is no proof for a release, and a closed one is no lost reader.
@@ -54,6 +80,7 @@ async function post(method, type, body, signal, more) {
   }
 }
 
+/** @param {Uint8Array} a @param {Uint8Array} b */
 function joined(a, b) {
   const both = new Uint8Array(a.length + b.length)
   both.set(a)

@@ -6,7 +6,10 @@ import { count, duration, size } from './text.js'
 
 const colors = ['bad', 'late', 'good', 'soft']
 
-/** @returns A color, a word, and the reason. */
+/**
+ * @param {v1ext.SiteReport} site
+ * @returns {[Color, string, string?]} A color, a word, and the reason.
+ */
 function judge(site) {
   if (has(site, 'SITE_SILENT', 'NO_REPORT')) return ['late', 'Unknown', 'There is no recent report from this site.']
   const problems = site.findings.filter(one => one.kind === 'BACKUP')
@@ -15,9 +18,11 @@ function judge(site) {
   return has(site, 'NODE_UNREACHABLE', 'UNCHECKED') ? ['late', 'Unknown', 'The site was not fully checked.'] : ['soft', 'Not scheduled']
 }
 
+/** @param {{ site: v1ext.SiteReport, state: ReturnType<typeof judge> }} row */
 const siteRow = ({ site, state: [color, word, reason] }) => [site.name, twoLines(badge(color, word), reason),
   site.backupAgeMs ? `${duration(Number(site.backupAgeMs))} old` : word === 'Unknown' ? 'unknown' : 'none']
 
+/** @param {NodeHealth} node */
 function nodeRow({ nodeId, details, missing }) {
   if (!details?.backups) return [`Node ${nodeId}`, ...Array(3).fill(missing || 'none')]
   const { storage, intervalMs, keep, newestId, newestBytes } = details.backups
@@ -25,14 +30,16 @@ function nodeRow({ nodeId, details, missing }) {
     newestId ? twoLines(newestId, newestBytes ? size(newestBytes) : 'empty: the site had no tables yet') : 'none yet']
 }
 
+/** @returns {Page} */
 export function backups() {
   const headline = element('h1', {}, 'Backups')
   const hidden = notice('soft')
   const ofSites = table('Backups by site', [['Site'], ['Status'], ['Newest data']], 'stacked')
   const ofNodes = table('Backups by node', [['Node'], ['Storage'], ['Schedule'], ['Last backup seen']], 'stacked')
+  /** @param {AbortSignal} signal */
   const refresh = async signal => {
     const { sites, nodes } = await checkHealth(signal)
-    const ages = sites.flatMap(site => site.backupAgeMs ?? [])
+    const ages = sites.filter(site => site.backupAgeMs).map(site => Number(site.backupAgeMs))
     write(headline, ages.length ? `The newest backup has data from ${duration(Math.min(...ages))} ago` : 'No scheduled backup is known')
     const judged = sites.map(site => ({ site, state: judge(site) })).sort((a, b) => colors.indexOf(a.state[0]) - colors.indexOf(b.state[0]))
     ofSites.show(judged, one => one.site.id, siteRow)

@@ -8,16 +8,18 @@ import { difference } from './review.js'
 const mostKeys = 100
 const openKeys = 3
 
+/** @param {string} table */
 export function changeList(table) {
   const node = element('div')
-  const views = []
-  let loading
+  /** @type {DiffView[]} */ const views = []
+  /** @type {AbortController} */ let loading
 
   function close() {
     loading?.abort()
     views.splice(0).forEach(view => view.close())
   }
 
+  /** @param {v1ext.ValueChange} change @param {number} index */
   function entry({ key, before, after }, index) {
     const action = before === undefined ? 'Created' : after === undefined ? 'Deleted' : 'Changed'
     const details = element('details', { open: index < openKeys },
@@ -30,7 +32,7 @@ export function changeList(table) {
     return element('li', {}, details)
   }
 
-  /** @param release Undefined for the draft. */
+  /** @param {Int64} [release] Undefined for the draft. */
   async function load(release) {
     close()
     const { signal } = loading = new AbortController()

@@ -1,5 +1,4 @@
 // Chooses the page by the address, and keeps it fresh.
-// A page has `content`, `refresh(signal)` and `interval`, and may have `navigate(route)`, `isDirty()` and `close()`.
 
 import { access } from './access.js'
 import { call } from './api.js'
@@ -22,8 +21,11 @@ const main = document.querySelector('main')
 const account = document.getElementById('account')
 const problem = notice('bad')
 const patience = 10_000
-let page, pageName, polling
+/** @type {Page} */ let page
+/** @type {string} */ let pageName
+/** @type {AbortController} */ let polling
 
+/** @param {Route} route @returns {[string, (table: string) => Page]} */
 function choose({ section, table }) {
   switch (section) {
     case 'nodes': return ['Nodes', nodes]
@@ -50,7 +52,8 @@ function show() {
   page.navigate?.(route)
   showTitle(shown(route.path), title)
   const current = route.table ? '#/tables' : `#/${route.section}`
-  for (const link of document.querySelectorAll('nav a')) link.setAttribute('aria-current', link.hash === current && 'page')
+  for (const link of document.querySelectorAll('nav a'))
+    link.setAttribute('aria-current', link.getAttribute('href') === current ? 'page' : 'false')
   poll()
 }
 
@@ -59,7 +62,7 @@ async function poll() {
   const { signal } = polling = new AbortController()
   write(account, hasToken() ? 'Sign out' : 'Sign in')
   while (!signal.aborted && !document.hidden) {
-    const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)])).then(() => null, failure => failure)
+    const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)])).then(() => {}, failure => failure)
     if (signal.aborted) return
     problem.show(error?.code === 'unauthenticated' ? 'Sign in to see this page.' : error?.message)
     if (error?.code !== 'unauthenticated') nameSite()
@@ -72,6 +75,7 @@ async function poll() {
   }
 }
 
+/** @param {string | false} [reason] */
 function signIn(reason) {
   if (document.getElementById('token')) return
   const token = element('input', { id: 'token', type: 'password', autocomplete: 'current-password', required: true, pattern: '[ -~]+' })
@@ -110,7 +114,7 @@ addEventListener('keydown', event => {
   if (!target || event.defaultPrevented) return
   event.preventDefault()
   if (document.querySelector('dialog')) return
-  if (event.key === 'k') target.select()
+  if (target instanceof HTMLInputElement) target.select()
   else target.click()
 })
 document.querySelector('.skip').addEventListener('click', event => {

@@ -3,13 +3,16 @@
 import { element } from './page.js'
 import { jsonProblems, yamlProblems } from './syntax.js'
 import * as cm from './vendor/codemirror.js'
+/** @import { Extension } from '@codemirror/state' */
 
+/** @type {Record<string, { support: () => Extension, check: typeof jsonProblems }>} */
 const languages = {
   JSON: { support: cm.json, check: jsonProblems },
   YAML: { support: cm.yaml, check: yamlProblems },
   Text: { support: () => [], check: () => [] },
 }
 
+/** @param {Color} color @param {number} percent */
 const tint = (color, percent) => `color-mix(in srgb, var(--${color}) ${percent}%, transparent)`
 
 const common = [
@@ -45,18 +48,29 @@ const nothingDeleted = cm.EditorView.theme({ '.cm-deletedChunk': { display: 'non
 // Without this, CodeMirror would turn each CR into a line break.
 const keepingCr = cm.EditorState.lineSeparator.of('\n')
 
-/** In a shadow root CodeMirror uses constructed style sheets, so the content security policy need not allow inline styles. */
+/**
+ * In a shadow root CodeMirror uses constructed style sheets, so the content security policy need not allow inline styles.
+ * @param {string} label
+ * @param {string} doc
+ * @param {Extension} extensions
+ */
 function mount(label, doc, extensions) {
   const node = element('div', { class: 'code' })
   const root = node.attachShadow({ mode: 'open' })
-  const attributes = cm.EditorView.contentAttributes.of({ 'aria-label': label, tabindex: 0 })
+  const attributes = cm.EditorView.contentAttributes.of({ 'aria-label': label, tabindex: '0' })
   const view = new cm.EditorView({ root, parent: root, doc, extensions: [common, attributes, extensions] })
   return { node, view, close: () => view.destroy() }
 }
 
-/** @param onCheck Gets the first syntax error, or undefined, shortly after each change. */
+/**
+ * `onCheck` gets the first syntax error, or undefined, shortly after each change.
+ * @param {string} text
+ * @param {string} language
+ * @param {{ readOnly: boolean, onChange: () => void, onCheck: (problem?: string) => void }} options
+ */
 export function editor(text, language, { readOnly, onChange, onCheck }) {
   const syntax = new cm.Compartment()
+  /** @param {ReturnType<typeof jsonProblems>} problems @returns {string | undefined} */
   const describe = ([first]) => first && `Invalid ${language} in line ${view.state.doc.lineAt(first.from).number}: ${first.message}`
   const checked = () => [languages[language].support(), cm.linter(() => {
     const problems = languages[language].check(view.state.doc.toString())
@@ -78,7 +92,9 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
     close,
     text: () => view.state.doc.toString(),
     problem: () => describe(languages[language].check(view.state.doc.toString())),
+    /** @param {string} insert */
     replace: insert => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert } }),
+    /** @param {string} name */
     setLanguage(name) {
       language = name
       view.dispatch({ effects: syntax.reconfigure(checked()) })
@@ -86,6 +102,7 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
   }
 }
 
+/** @param {string} before @param {string} after */
 export const diff = (before, after) => mount('Difference', after, [
   keepingCr,
   cm.EditorState.readOnly.of(true),

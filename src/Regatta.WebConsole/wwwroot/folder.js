@@ -7,6 +7,7 @@ import { linkTo } from './routes.js'
 
 const mostChanges = 200
 
+/** @param {TableClient} table @param {Bytes} folder @returns {Pane} */
 export function folderPane(table, folder) {
   const sites = rollout(table)
   const revision = element('input', { inputmode: 'numeric', pattern: '\\d{1,18}', placeholder: 'latest', oninput: () => refresh() })
@@ -14,10 +15,12 @@ export function folderPane(table, folder) {
   const state = element('span', { class: 'badge good', role: 'status' })
   const problem = notice('bad')
   const changes = element('ol', { class: 'changes mono', 'aria-label': 'Changes' })
-  let watching
+  /** @type {AbortController} */ let watching
 
+  /** @param {AbortSignal} [signal] */
   const refresh = signal => revision.validity.valid && sites.refresh(Number(revision.value) ? revision.value : 0, signal)
 
+  /** @param {KeyRecord & { isDeleted: boolean }} event */
   const row = ({ key, value, modRevision, isDeleted }) => element('li', {}, element('span', { class: 'soft' }, modRevision), ' ',
     element('a', { href: linkTo(table.name, 'key', key) }, shown(key)), isDeleted ? ' was deleted' : ` = ${shown(value).slice(0, 200)}`)
 

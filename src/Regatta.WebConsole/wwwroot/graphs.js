@@ -8,24 +8,32 @@ const sampleInterval = 10_000
 const colors = 8
 
 const number = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 }).format
+/** @param {number} time @param {'short' | 'medium'} timeStyle */
 const clock = (time, timeStyle) => new Date(time).toLocaleTimeString([], { timeStyle })
 
-/** `values` names the lines of a graph and gives their values in a sample. A missing value is a gap. */
+/**
+ * `values` names the lines of a graph and gives their values in a sample. A missing value is a gap.
+ * @type {{ title: string, format: (value: number) => string, values: (sample: v1ext.MetricSample) => [string, Int64 | number][] }[]}
+ */
 const kinds = [
   { title: 'Staleness', format: duration, values: ({ sites = [] }) => sites.map(site => [site.name, site.stalenessMs ?? 0]) },
   { title: 'Reads per second', format: number, values: sample => [['reads', sample.readsPerSecond ?? 0]] },
   { title: 'Writes per second', format: number, values: sample => [['writes', sample.writesPerSecond ?? 0]] },
   { title: 'Write latency', format: duration, values: ({ writeLatencyMs }) => writeLatencyMs ? [['mean', writeLatencyMs]] : [] },
   { title: 'CPU', format: percent => `${number(percent)}%`, values: sample => [['of one core', 100 * (sample.cpuCores ?? 0)]] },
-  { title: 'Memory', format: mebibytes => size(mebibytes * 2 ** 20), values: sample => [['resident', sample.memoryBytes / 2 ** 20]] },
+  { title: 'Memory', format: mebibytes => size(mebibytes * 2 ** 20), values: sample => [['resident', Number(sample.memoryBytes) / 2 ** 20]] },
 ]
 
-/** A round number that is at least `value`. */
+/**
+ * A round number that is at least `value`.
+ * @param {number} value
+ */
 function ceiling(value) {
   const power = 10 ** Math.floor(Math.log10(value))
   return power * [1, 2, 4, 6, 8, 10].find(step => step * power >= value)
 }
 
+/** @param {typeof kinds[number]} kind */
 function graph({ title, format, values }) {
   const [top, start, end, when] = [1, 2, 3, 4].map(() => element('span'))
   const lines = svg('g')
@@ -38,11 +46,14 @@ function graph({ title, format, values }) {
     onpointerleave: () => point(),
     onblur: () => point(),
   }, svg('path', { class: 'grid', d: 'M0 0H100M0 50H100M0 100H100' }), lines, cursor)
-  let points = []
-  let names = []
-  let pointed
+  /** @type {{ time: number, x: number, byName: Map<string, number> }[]} */ let points = []
+  /** @type {string[]} */ let names = []
+  /** @type {number} */ let pointed
 
-  /** Shows the values of one sample; by default, of the latest. */
+  /**
+   * Shows the values of one sample; by default, of the latest.
+   * @param {number} [index]
+   */
   function point(index) {
     const chosen = points[index]
     const { byName } = chosen ?? points.at(-1) ?? {}
@@ -54,12 +65,13 @@ function graph({ title, format, values }) {
     if (!names.length) legend.append(element('li', {}, 'No data yet'))
   }
 
+  /** @param {v1ext.MetricSample[]} samples */
   function show(samples) {
     const last = Number(samples.at(-1)?.timeMs ?? Date.now())
-    const first = Math.min(samples[0]?.timeMs ?? last, last - 6 * sampleInterval)
+    const first = Math.min(Number(samples[0]?.timeMs ?? last), last - 6 * sampleInterval)
     points = samples.map(sample => ({
       time: Number(sample.timeMs),
-      x: 100 * (sample.timeMs - first) / (last - first),
+      x: 100 * (Number(sample.timeMs) - first) / (last - first),
       byName: new Map(values(sample).map(([name, value]) => [name, Number(value)])),
     }))
     // In a large fleet the stalest sites differ from sample to sample. Those with the highest peaks get a line.
@@ -67,6 +79,7 @@ function graph({ title, format, values }) {
     names = [...new Set(highestFirst.map(([name]) => name))].slice(0, colors).sort()
     const peak = Math.max(0, ...points.flatMap(({ byName }) => [...byName.values()]))
     const most = ceiling(peak || 1)
+    /** @param {string} name */
     const path = name => points.map(({ x, byName }, at) => {
       if (!byName.has(name)) return ''
       const y = 100 - 100 * byName.get(name) / most
@@ -91,6 +104,7 @@ function graph({ title, format, values }) {
 export function graphs() {
   const all = kinds.map(graph)
   let due = 0
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     if (performance.now() < due) return
     const { samples = [] } = await call('regatta.v1ext.Site/RecentMetrics', {}, signal)

@@ -4,21 +4,26 @@
 import { call } from './api.js'
 import { write } from './page.js'
 
-let site, isAsking
-let titles = []
+/** @type {string} */ let site
+/** @type {boolean} */ let isAsking
+/** @type {string[]} */ let titles = []
 
+/** @param {...string} parts */
 export function showTitle(...parts) {
   titles = parts
   write(document.getElementById('site'), site ? `Site ${site}` : location.host)
-  document.title = [site ?? location.host, ...parts, 'Regatta'].filter(Boolean).join(' – ')
+  document.title = [site || location.host, ...parts, 'Regatta'].filter(Boolean).join(' – ')
 }
 
-/** Call it after each refresh: a site with access rules tells its name only to a user who has signed in. */
+/**
+ * Call it after each refresh: a site with access rules tells its name only to a user who has signed in.
+ * @param {boolean} [isNewUser]
+ */
 export async function nameSite(isNewUser) {
   if ((site && !isNewUser) || isAsking) return
   isAsking = true
   const user = call('regatta.v1ext.Access/GetSignIn', {}, AbortSignal.timeout(10_000)).then(reply => reply.name ?? '', () => '')
-  site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => undefined)
+  site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => '')
   write(document.getElementById('user'), await user)
   isAsking = false
   showTitle(...titles)

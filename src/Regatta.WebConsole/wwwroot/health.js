@@ -2,15 +2,20 @@
 
 import { call } from './api.js'
 
+/** @param {Pick<Site, 'findings'>} site @param {...v1ext.HealthFinding.Kind} kinds */
 export const has = (site, ...kinds) => site.findings.some(one => kinds.includes(one.kind))
 
+/** @param {v1ext.HealthFinding} finding */
 export const sentence = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
 
-/** This site comes first. A node without details has `missing`, which says why. */
+/**
+ * This site comes first. A node without details has `missing`, which says why.
+ * @param {AbortSignal} signal
+ */
 export async function checkHealth(signal) {
   const { sites, nodes, checkedNodes, tables = [] } = await call('regatta.v1ext.Site/Health', {}, signal)
   return {
-    sites: sites.map(site => ({ findings: [], ...site })),
+    sites: sites.map(site => ({ ...site, findings: site.findings ?? [] })),
     nodes: nodes.map(node => {
       const hasAnswered = checkedNodes.includes(node.nodeId)
       return { ...node, hasAnswered, missing: !node.details && (hasAnswered ? 'hidden' : 'unknown') }
@@ -19,5 +24,6 @@ export async function checkHealth(signal) {
   }
 }
 
+/** @param {NodeHealth[]} nodes */
 export const hiddenDetails = nodes =>
   nodes.some(node => node.missing === 'hidden') && 'Some details are hidden. To see them, you need the right to read all tables.'

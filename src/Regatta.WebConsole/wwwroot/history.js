@@ -7,11 +7,13 @@ import { time } from './text.js'
 
 const mostChanges = 100
 
+/** @param {TableClient} table @param {Bytes} key @param {false | ((change: KeyChange) => void)} onRevert */
 export function keyHistory(table, key, onRevert) {
   const node = element('div')
-  let entries = []
-  let loading
+  /** @type {ReturnType<typeof entry>[]} */ let entries = []
+  /** @type {AbortController} */ let loading
 
+  /** @param {KeyChange} change @param {KeyChange | undefined} previous @param {boolean} isLatest */
   function entry(change, previous, isLatest) {
     const { revision, record, message, author, timeMs } = change
     const action = !record ? 'Deleted' : record.version === '1' ? 'Created' : 'Changed'
@@ -20,7 +22,7 @@ export function keyHistory(table, key, onRevert) {
     const details = element('details', { open: isLatest }, element('summary', {},
       element('strong', {}, `Revision ${revision}`), element('span', { class: 'grow' }, message ? `${action}: ${message}` : action),
       element('span', { class: 'soft small' }, facts.filter(Boolean).join(' · '))))
-    let view
+    /** @type {DiffView} */ let view
     details.addEventListener('toggle', async () => {
       view = await difference(previous?.record?.value, record?.value)
       details.append(
@@ -30,7 +32,9 @@ export function keyHistory(table, key, onRevert) {
           isLatest || !record || !onRevert ? '' : button('Revert to this revision', () => onRevert(change))))
       sites.refresh(revision)
     }, { once: true })
-    return { node: element('li', {}, details), refresh: signal => details.open && sites.refresh(revision, signal), close: () => view?.close() }
+    /** @param {AbortSignal} signal */
+    const refresh = signal => details.open && sites.refresh(revision, signal)
+    return { node: element('li', {}, details), refresh, close: () => view?.close() }
   }
 
   function close() {
@@ -53,5 +57,7 @@ export function keyHistory(table, key, onRevert) {
     }
   }
 
-  return { node, load, close, refresh: signal => Promise.all(entries.map(one => one.refresh(signal))) }
+  /** @param {AbortSignal} signal */
+  const refresh = signal => Promise.all(entries.map(one => one.refresh(signal)))
+  return { node, load, close, refresh }
 }

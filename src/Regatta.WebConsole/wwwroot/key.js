@@ -10,14 +10,21 @@ import { draftOf } from './staging.js'
 import { size } from './text.js'
 import { valueField } from './value.js'
 
+/** @param {() => void} onclick */
 const saveButton = onclick => element('button', { id: 'save', class: 'primary', title: 'Ctrl+S', onclick }, 'Review and save')
 
+/** @param {KeyRecord | null} record */
 const describe = record => record
   ? `Revision ${record.modRevision} · version ${record.version} · ${size(record.value.length)}`
     + (record.lease ? ` · lease ${BigInt(record.lease).toString(16)}` : '')
   : 'This key does not exist. Enter a value to create it, or restore it from its history.'
 
-/** @param isReleased The key is in a staged table or a ring, so it is edited in the draft. */
+/**
+ * @param {TableClient} table
+ * @param {Bytes} key
+ * @param {boolean} isReleased The key is in a staged table or a ring, so it is edited in the draft.
+ * @returns {Promise<Pane>}
+ */
 export async function keyPane(table, key, isReleased) {
   const field = await valueField(() => key, () => setDirty(true))
   const history = keyHistory(table, key, !isReleased && revert)
@@ -33,21 +40,25 @@ export async function keyPane(table, key, isReleased) {
   const body = element('div', { hidden: true }, element('div', { class: 'tabs' }, ...tabs), value, history.node)
 
   // The record that the user's edits start from, and the newest one. They differ only while there are edits.
-  let base, latest
+  /** @type {KeyRecord | null} */ let base
+  /** @type {KeyRecord | null} */ let latest
   let isDirty = false
 
+  /** @param {boolean} dirty */
   function setDirty(dirty) {
     isDirty = dirty
     save.disabled = discard.hidden = !dirty
   }
 
+  /** @param {number} index */
   function select(index) {
-    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', at === index))
+    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', String(at === index)))
     value.hidden = index !== 0
     history.node.hidden = index !== 1
     if (index === 1) history.load()
   }
 
+  /** @param {KeyRecord | null} record */
   function edit(record) {
     base = latest = record
     field.show(record?.value ?? '', isReleased || !!record?.lease)
@@ -58,6 +69,7 @@ export async function keyPane(table, key, isReleased) {
     body.hidden = false
   }
 
+  /** @param {Omit<PendingWrite, 'key'>} request */
   async function change(request) {
     const record = await review(table, { key, ...request })
     if (record === undefined) return
@@ -67,11 +79,13 @@ export async function keyPane(table, key, isReleased) {
     if (record) sites.refresh(record.modRevision)
   }
 
+  /** @param {KeyChange} change */
   function revert({ revision, record }) {
     const warning = isDirty && 'Your unsaved edits will be discarded.'
     change({ verb: 'Revert', base: latest, value: record.value, revision, message: `Revert to revision ${revision}`, warning })
   }
 
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     const known = latest
     const record = await table.get(key, known, signal)
@@ -95,6 +109,7 @@ export async function keyPane(table, key, isReleased) {
   }
 }
 
+/** @param {TableClient} table @param {Bytes} folder @returns {Promise<Pane>} */
 export async function newKeyPane(table, folder) {
   const name = element('input', { class: 'mono', required: true, autofocus: true, spellcheck: 'false', value: decode(folder) ?? '' })
   let isDirty = false

@@ -10,12 +10,14 @@ import { draftOf, isStaged, tableOf } from './staging.js'
 import { openTable } from './store.js'
 import { allTables } from './tables.js'
 
+/** @param {string} table @param {Bytes} folder */
 function breadcrumbs(table, folder) {
   let path = ''
   return [element('a', { href: linkTo(table) }, table), ...(folder.match(/[^/]*\//g) ?? []).map(part =>
     element('a', { href: linkTo(table, 'folder', path += part) }, shown(part.slice(0, -1) || part)))]
 }
 
+/** @param {string} name @returns {Page} */
 export function keys(name) {
   const table = openTable(name)
   const headline = element('h1', { class: 'crumbs' })
@@ -27,14 +29,16 @@ export function keys(name) {
   const staging = element('p', { class: 'notice soft', hidden: true },
     name === draftOf(name) ? 'This is a draft. Readers see your changes once they are released. ' : 'This table changes only through releases. ',
     element('a', { href: linkToReleases(tableOf(name)) }, 'View releases'))
-  let opening, pane
+  /** @type {Promise<Pane>} */ let opening
+  /** @type {Pane} */ let pane
 
   // The table that takes the edits. If the user cannot list tables, the error of a refused save names the draft.
-  const editing = allTables(AbortSignal.timeout(3000)).catch(() => []).then(tables => {
+  const editing = allTables(AbortSignal.timeout(3000)).catch(/** @returns {[]} */ () => []).then(tables => {
     staging.hidden = !isStaged(name, new Set(tables.map(one => one.name)))
     return staging.hidden ? table : openTable(draftOf(name))
   })
 
+  /** @param {Route} route */
   function navigate({ view, path }) {
     const key = view === 'key' && path ? path : undefined
     const folder = key ? folderOf(key) : path
@@ -51,13 +55,15 @@ export function keys(name) {
     })
   }
 
+  /** @param {AbortSignal} signal */
   async function refreshPane(signal) {
     const opened = await opening
     signal.throwIfAborted()
     if (!pane) {
       pane = opened
       details.append(...pane.content)
-      details.querySelector('[autofocus]')?.focus()
+      /** @type {HTMLElement} */ const first = details.querySelector('[autofocus]')
+      first?.focus()
     }
     await pane.refresh?.(signal)
   }

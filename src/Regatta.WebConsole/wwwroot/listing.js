@@ -5,15 +5,22 @@ import { button, element, icon, list, searchBox, write } from './page.js'
 import { linkTo } from './routes.js'
 import { count } from './text.js'
 
+/** @typedef {{ view: 'folder' | 'key', path: Bytes }} Entry */
+
 const pageEntries = 200
 const mostRequests = 50
 
 /**
  * Reads one page of entries. It skips over the content of subfolders, so their size does not matter.
- * @returns The entries, and the key at which the next page starts, if there is one.
+ * @param {TableClient} table
+ * @param {Bytes} folder
+ * @param {string} query
+ * @param {Bytes} from
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ entries: Entry[], next?: Bytes }>} The entries, and the key at which the next page starts, if there is one.
  */
 async function scan(table, folder, query, from, signal) {
-  const entries = []
+  /** @type {Entry[]} */ const entries = []
   for (let request = 0; request < mostRequests; request++) {
     const { keys, more } = await table.keys(folder, from, query ? 2000 : pageEntries, signal)
     for (const key of keys) {
@@ -31,22 +38,28 @@ async function scan(table, folder, query, from, signal) {
   return { entries, next: from }
 }
 
+/** @param {TableClient} table */
 export function listing(table) {
   const search = searchBox('Search keys', () => load(), openTyped)
   const items = element('ul', { class: 'keys', 'aria-label': 'Keys' })
   const summary = element('span', { class: 'soft small', role: 'status' })
   const more = button('Load more', () => load(next), 'quiet')
-  let entries = []
-  let folder, selected, next, loading, revision
+  /** @type {Entry[]} */ let entries = []
+  /** @type {Bytes} */ let folder
+  /** @type {Bytes} */ let selected
+  /** @type {Bytes} */ let next
+  /** @type {AbortController} */ let loading
+  /** @type {Int64 | 0} */ let revision
   let isFirstPage = true
   let isRefused = false
 
+  /** @param {Entry} entry */
   function row({ view, path }) {
     const name = element('span')
     const link = element('a', { href: linkTo(table.name, view, path) }, icon(view), name)
     const update = () => {
       write(name, shown(path.slice(folder.length) || path))
-      link.setAttribute('aria-current', view === 'key' && path === selected)
+      link.setAttribute('aria-current', String(view === 'key' && path === selected))
     }
     return { node: element('li', {}, link), update }
   }
@@ -56,6 +69,7 @@ export function listing(table) {
     more.hidden = next === undefined
   }
 
+  /** @param {Bytes} [from] */
   async function load(from) {
     loading?.abort()
     const { signal } = loading = new AbortController()
@@ -72,6 +86,7 @@ export function listing(table) {
     show()
   }
 
+  /** @param {import('./api.js').ApiError} error */
   function fail(error) {
     entries = []
     next = revision = undefined
@@ -90,25 +105,30 @@ export function listing(table) {
     if (typed) location.assign(linkTo(table.name, 'key', entries[0]?.path ?? folder + typed))
   }
 
+  /** @param {KeyboardEvent} event */
   function step(event) {
     const move = { ArrowDown: 1, ArrowUp: -1 }[event.key]
     if (!move) return
     event.preventDefault()
     const stops = [search.input, ...items.querySelectorAll('a')]
-    stops[stops.indexOf(event.target) + move]?.focus()
+    stops[stops.findIndex(stop => stop === event.target) + move]?.focus()
   }
 
   return {
     node: element('div', { class: 'card listing', tabindex: -1, onkeydown: step },
       search.node, items, element('div', { class: 'bar apart' }, summary, more)),
 
-    /** Shows a folder at the next refresh. The results of a search stay while the user opens one of them. */
+    /**
+     * Shows a folder at the next refresh. The results of a search stay while the user opens one of them.
+     * @param {Bytes} path
+     * @param {Bytes} [key]
+     */
     open(path, key) {
       selected = key
       const isListed = entries.some(entry => entry.view === 'key' && entry.path === key)
       if (!isListed) {
         loading?.abort()
-        if (items.contains(document.activeElement)) items.parentNode.focus()
+        if (items.contains(document.activeElement)) items.parentElement.focus()
         if (path !== folder || search.input.value) entries = []
         folder = path
         search.input.value = ''
@@ -119,7 +139,10 @@ export function listing(table) {
       show()
     },
 
-    /** Reloads the list if the table has changed. Searches and further pages cost too much for that. */
+    /**
+     * Reloads the list if the table has changed. Searches and further pages cost too much for that.
+     * @param {AbortSignal} signal
+     */
     async refresh(signal) {
       // Each refused call is a line in the audit log.
       if (search.input.value || !isFirstPage || isRefused) return

@@ -9,7 +9,10 @@ import { count, exactTime } from './text.js'
 const pageSize = 50
 const keysInSight = 3
 
-function changedKeys(name, { keys = [], changes = 0 }) {
+/** @param {string} name @param {v1ext.TableLogEntry} entry */
+function changedKeys(name, { keys = [], changes: total }) {
+  const changes = Number(total ?? 0)
+  /** @param {v1ext.ChangedKey} change @returns {Content} */
   const line = ({ key, isDeleted }) => element('div', { class: 'changed' }, element('a', { class: 'mono', href: linkTo(name, 'key', atob(key)) }, shown(atob(key))),
     isDeleted ? element('span', { class: 'bad' }, ' deleted') : '')
   const lines = keys.map(line)
@@ -19,12 +22,14 @@ function changedKeys(name, { keys = [], changes = 0 }) {
     rest.length ? element('details', {}, element('summary', {}, count(changes - keysInSight, 'more change')), ...rest) : '')
 }
 
+/** @param {v1ext.TableLogResponse} page @param {boolean} isEmpty */
 function ending({ nextBefore, compactedBefore }, isEmpty) {
   if (nextBefore) return `Searched back to revision ${nextBefore}.`
   if (compactedBefore) return `The log ends here: this node's changelog has no revisions before ${compactedBefore}.`
   return isEmpty ? 'No changes.' : 'There are no older changes.'
 }
 
+/** @param {string} name @returns {Page} */
 export function log(name) {
   const more = element('p', { class: 'soft' })
   const problem = notice('bad')
@@ -32,10 +37,12 @@ export function log(name) {
   const rows = table('Log', [['Revision', 'tight'], ['Time', 'tight'], ['Author'], ['Message'], ['Keys']], 'stacked')
   const end = element('span', { class: 'soft', role: 'status' })
   const older = button('Load older', () => load(AbortSignal.timeout(30_000)).catch(error => problem.show(error.message)))
-  let query
+  /** @type {{ prefix: Bytes, entries: v1ext.TableLogEntry[], before?: Int64, isDone?: boolean }} */ let query
 
+  /** @param {v1ext.TableLogEntry & { list?: Node }} entry */
   const row = entry => [entry.revision, exactTime(entry.timeMs), entry.author ?? '–', entry.message ?? '–', entry.list ??= changedKeys(name, entry)]
 
+  /** @param {Route} route */
   function navigate({ path }) {
     query = { prefix: path, entries: [] }
     search.input.value = shown(path)
@@ -44,6 +51,7 @@ export function log(name) {
     write(end, '')
   }
 
+  /** @param {AbortSignal} signal */
   async function load(signal) {
     const asked = query
     const page = await openTable(name).log(asked.prefix, asked.before, pageSize, signal)
@@ -58,6 +66,7 @@ export function log(name) {
   }
 
   // Asks only once, so that rows do not move while they are being read.
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     if (query.isDone) return
     await load(signal).catch(error => {

@@ -5,35 +5,44 @@ import { checkHealth, hiddenDetails, sentence } from './health.js'
 import { badge, element, notice, table, twoLines, write } from './page.js'
 import { count, duration, size } from './text.js'
 
+/** @type {Partial<Record<v1ext.SiteNode.State, string>>} */
 const changes = { JOINING: 'Joining', LEAVING: 'Leaving' }
+/** @type {v1ext.HealthFinding.Kind[]} */
 const ofNodes = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE', 'CLOCK_SKEW']
 
+/** @param {NodeHealth} node */
 function status({ hasAnswered, isConnected, state }) {
   if (hasAnswered) return changes[state] ? badge('late', changes[state]) : badge('good', 'Up')
   return twoLines(isConnected ? badge('late', 'No answer') : badge('bad', 'Unreachable'), changes[state])
 }
 
-function disk({ diskFreeBytes = 0, diskTotalBytes }) {
+/** @param {v1ext.NodeDetails} details */
+function disk({ diskFreeBytes = '0', diskTotalBytes }) {
   if (!diskTotalBytes) return 'unknown'
-  const value = (1 - diskFreeBytes / diskTotalBytes).toFixed(2)
-  return element('div', {}, `${Math.round(100 * value)}% full, ${size(diskFreeBytes)} free`,
+  const value = (1 - Number(diskFreeBytes) / Number(diskTotalBytes)).toFixed(2)
+  return element('div', {}, `${Math.round(100 * Number(value))}% full, ${size(diskFreeBytes)} free`,
     element('meter', { value, low: .8, high: .95, optimum: 0, 'aria-label': 'Disk space used' }))
 }
 
-/** Shortens the commit hash. */
+/**
+ * Shortens the commit hash.
+ * @param {v1ext.NodeDetails} details
+ */
 const version = details => details.version.replace(/(\+\w{8})\w+$/, '$1')
 
+/** @returns {Page} */
 export function nodes() {
   const headline = element('h1', {}, 'Nodes')
   const [problems, mixed, hidden] = [notice('bad'), notice('late'), notice('soft')]
   const rows = table('Nodes', [['Node'], ['Status'], ['Version'], ['Uptime'], ['Disk'], ['Leads'], ['Addresses']], 'stacked')
+  /** @param {AbortSignal} signal */
   const refresh = async signal => {
     const [{ sites: [site], nodes: all, tables }, { members = [] }] =
       await Promise.all([checkHealth(signal), call('regatta.v1.Cluster/MemberList', {}, signal)])
     const up = all.filter(node => node.hasAnswered).length
     write(headline, `${up} of ${count(all.length, 'node')} ${up === 1 ? 'is' : 'are'} up`)
     problems.show(site.findings.filter(one => ofNodes.includes(one.kind)).map(sentence).join(' '))
-    mixed.show(new Set(all.flatMap(node => node.details?.version ?? [])).size > 1 && 'The nodes run different versions.')
+    mixed.show(new Set(all.map(node => node.details?.version).filter(Boolean)).size > 1 && 'The nodes run different versions.')
     hidden.show(hiddenDetails(all))
     rows.show(all, node => node.nodeId, node => {
       const { nodeId, details, missing, address } = node

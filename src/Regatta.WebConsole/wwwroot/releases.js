@@ -8,17 +8,23 @@ import { linkTo } from './routes.js'
 import { draftOf } from './staging.js'
 import { duration, time } from './text.js'
 
+/** @param {string} name */
 const word = name => name[0] + name.slice(1).toLowerCase()
 
-/** @returns A color, and the end of a sentence about the release. */
-function progress({ table, phase, ring, plan, judgement, log, bakeMs = 0, isApproved }, release) {
+/**
+ * @param {v1ext.ReleaseStatus} status
+ * @param {v1ext.Release} release
+ * @returns {[Color, string]} A color, and the end of a sentence about the release.
+ */
+function progress({ table, phase, ring, plan, judgement, log, bakeMs = '0', isApproved }, release) {
   const at = plan.rings.findIndex(one => one.name === ring)
+  /** @param {string} verb */
   const run = verb => `To continue, run: regatta release ${verb} ${table}`
   if (ring && judgement?.isHeld) return ['late', `is held in ring ${ring}. ${run(release.rollbackTo ? 'rollback --now' : 'resume')}`]
   switch (phase) {
     case 'RELEASE_PHASE_BAKING': {
       if (judgement?.verdict !== 'RELEASE_VERDICT_PASS') return ['late', `is in ring ${ring}, waiting for evidence.`]
-      const left = Number(bakeMs) - Math.max(0, Date.now() - judgement.sinceMs)
+      const left = Number(bakeMs) - Math.max(0, Date.now() - Number(judgement.sinceMs))
       return ['good', `is baking in ring ${ring}, ${duration(Math.max(0, left))} left.`]
     }
     case 'RELEASE_PHASE_AWAITING_APPROVAL':
@@ -30,35 +36,47 @@ function progress({ table, phase, ring, plan, judgement, log, bakeMs = 0, isAppr
   return release.state === 'ABORTED' ? ['bad', `was aborted${reason ? `: ${reason}` : '.'}`] : ['good', 'is complete.']
 }
 
+/** @param {v1ext.RingSite} site */
 const siteBadge = ({ name, release, isCurrent, isSilent }) =>
   isSilent ? badge('bad', `${name}: not reporting${release ? `, last had release ${release}` : ''}`)
   : isCurrent ? badge('good', name) : badge('late', `${name}: pending`)
 
 const mostBadges = 12
 
-/** Of a large ring, only the sites that hold it up. */
+/**
+ * Of a large ring, only the sites that hold it up.
+ * @param {v1ext.RingSite[]} sites
+ */
 function siteBadges(sites) {
   if (sites.length <= mostBadges) return sites.map(siteBadge)
   const late = sites.filter(site => site.isSilent || !site.isCurrent)
   return [`${sites.length - late.length} of ${sites.length} sites have it.`, ...late.slice(0, mostBadges).map(siteBadge)]
 }
 
+/** @param {Omit<v1ext.RingPlan, 'sites'> & v1ext.RingStatus & { isNew: boolean, isJudged: boolean }} ring */
 const ringCard = ({ name, release, isNew, isJudged, bakeMs, approve, sites = [] }) =>
   element('li', { class: 'card', 'aria-current': isJudged && 'step' },
     element('div', { class: 'bar apart' }, element('h3', {}, name), `${isNew ? 'New' : 'Stable'} release ${release}`),
     element('p', { class: 'soft small' }, bakeMs ? `Bakes for ${duration(Number(bakeMs))}` : 'No bake time', approve ? ' · needs approval' : ''),
     element('div', { class: 'bar' }, ...siteBadges(sites), sites.length ? '' : 'No sites have reported.'))
 
+/** @type {Partial<Record<v1ext.ReleaseVerdict, [Color, string]>>} */
 const verdicts = { RELEASE_VERDICT_PASS: ['good', 'Pass'], RELEASE_VERDICT_FAIL: ['bad', 'Fail'] }
 
 // Without a field, the value is the first of its enum.
+/** @param {v1ext.Evidence} evidence */
 const evidenceRow = ({ kind = 'SITES', ring = '', verdict, isPending, detail = '' }) =>
   [word(kind), ring, isPending ? badge('late', 'Pending') : badge(...verdicts[verdict] ?? ['late', 'Unknown']), detail]
 
-const logRow = ({ kind = 'PLANNED', timeMs, release = '', ring = '', author = '(automatic)', message = '' }) =>
-  [word(kind), release, ring, time(timeMs), author, message]
+/** @param {v1ext.ReleaseEvent} event */
+const logRow = ({ kind = 'PLANNED', timeMs, release, ring = '', author = '(automatic)', message = '' }) =>
+  [word(kind), release ?? '', ring, time(timeMs), author, message]
 
-/** Names the release, so that a dialog that was left open cannot abort the next one. */
+/**
+ * Names the release, so that a dialog that was left open cannot abort the next one.
+ * @param {string} table
+ * @param {Int64} release
+ */
 function confirmAbort(table, release) {
   const problem = notice('bad')
   const reason = messageInput('What went wrong?')
@@ -75,6 +93,7 @@ function confirmAbort(table, release) {
     element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), submit))
 }
 
+/** @param {string} name @returns {Page} */
 export function releases(name) {
   const facts = element('p', { class: 'soft' })
   const summary = element('p')
@@ -86,14 +105,16 @@ export function releases(name) {
   const log = table('Log', [['Event'], ['Release'], ['Ring', 'wide'], ['Time', 'wide'], ['Author', 'wide'], ['Message']], 'release')
   const changes = changeList(name)
   const tabs = [button('This release', () => select(0)), button('Draft', () => select(1))]
-  let latest
+  /** @type {Int64} */ let latest
 
   // Not polled: comparing the draft reads the whole table.
+  /** @param {number} index */
   function select(index) {
-    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', at === index))
+    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', String(at === index)))
     changes.load(index === 0 ? latest : undefined)
   }
 
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     const status = await call('regatta.v1ext.Releases/Status', { table: name }, signal)
     const release = status.releases.find(one => one.id === status.release) ?? status.releases.at(-1)
@@ -107,6 +128,7 @@ export function releases(name) {
     evidenceSection.hidden = !status.judgement?.evidence
 
     // An item's content is its key, so it is redrawn only when it changes.
+    /** @param {unknown} item */
     const content = item => JSON.stringify(item)
     const cards = status.rings.map((ring, at) =>
       ({ ...status.plan.rings[at], ...ring, sites: ring.sites, isNew: ring.release !== status.stable, isJudged: ring.name === status.ring }))

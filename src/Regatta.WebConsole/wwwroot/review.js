@@ -8,12 +8,19 @@ import { size } from './text.js'
 export const leasedKey = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
 
 // 340 characters are at most 1,020 bytes; the limit is 1,024.
+/** @param {string} placeholder @param {string} [value] */
 export const messageInput = (placeholder, value) => element('input', { value, maxlength: 340, autofocus: true, placeholder })
 
-/** Shows how two values differ. A missing value means that the key does not exist. */
+/**
+ * Shows how two values differ. A missing value means that the key does not exist.
+ * @param {Bytes} [before]
+ * @param {Bytes} [after]
+ * @returns {Promise<DiffView>}
+ */
 export async function difference(before, after) {
   const [old, next] = [before, after].map(value => editable(value ?? ''))
   if (!old || !next) {
+    /** @param {Bytes} [value] */
     const describe = value => typeof value === 'string' ? size(value.length) : 'no key'
     return { node: element('p', { class: 'code empty' }, `Binary data: ${describe(before)} → ${describe(after)}`), close() {} }
   }
@@ -23,9 +30,8 @@ export async function difference(before, after) {
 }
 
 /**
- * @param base The record that the user has seen; null: no such key.
- * @param value Null deletes the key.
- * @param revision Set for a revert: the revision that has this value.
+ * @param {TableClient} table
+ * @param {PendingWrite} write
  * @returns The key's new record, null if it was deleted, or undefined if the user has cancelled.
  */
 export async function review(table, { verb, key, base, value, revision, warning, message = '' }) {
@@ -36,7 +42,8 @@ export async function review(table, { verb, key, base, value, revision, warning,
   const text = messageInput('Why are you making this change?', message)
   const cancel = button('Cancel', () => dialog.close())
   const submit = element('button', { class: value === null ? 'danger' : 'primary' }, warning ? `${verb} anyway` : verb)
-  let view, saved
+  /** @type {DiffView} */ let view
+  /** @type {KeyRecord | null} */ let saved
 
   async function compare() {
     view?.close()

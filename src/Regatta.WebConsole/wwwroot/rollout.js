@@ -4,19 +4,25 @@ import { call } from './api.js'
 import { element, list, write } from './page.js'
 import { count } from './text.js'
 
+/** @type {Partial<Record<v1ext.RevisionAtSite.Presence, [Color, string]>>} */
 const looks = { PRESENT: ['good', 'has it'], ABSENT: ['late', 'pending'], UNKNOWN: ['soft', 'unknown'] }
 const mostChips = 12
 
-let lastSave
+/** @type {{ table: string, revision: Int64, leaderId: Promise<string | void> }} */ let lastSave
 
-/** The leader site has acknowledged a save, so it has the revision even before its next report says so. */
+/**
+ * The leader site has acknowledged a save, so it has the revision even before its next report says so.
+ * @param {TableClient} table
+ * @param {Int64} revision
+ */
 export function noteSave(table, revision) {
-  const leaderId = call('regatta.v1ext.Site/Sites', {}).then(({ sites }) => sites.find(site => site.leads)?.id, () => undefined)
+  const leaderId = call('regatta.v1ext.Site/Sites', {}).then(({ sites }) => sites.find(site => site.leads)?.id, () => {})
   lastSave = { table: table.name, revision, leaderId }
 }
 
 function chip() {
   const node = element('li')
+  /** @param {v1ext.RevisionAtSite} site */
   const update = ({ name, presence = 'UNKNOWN', reason }) => {
     const [color, word] = looks[presence]
     node.className = `badge ${color}`
@@ -25,18 +31,23 @@ function chip() {
   return { node, update }
 }
 
+/** @param {TableClient} table */
 export function rollout(table) {
   const summary = element('span', { role: 'status' })
   const chips = element('ul', { class: 'bar' })
-  let wanted
+  /** @type {string | 0} */ let wanted
 
+  /** @param {string} text @param {v1ext.RevisionAtSite[]} sites */
   function show(text, sites = []) {
     const shown = sites.length > mostChips ? sites.filter(site => site.presence !== 'PRESENT') : sites
     write(summary, shown.length > mostChips ? `${text}. The first ${mostChips} of the others:` : text)
     list(chips, shown.slice(0, mostChips), site => site.id, chip)
   }
 
-  /** @param revision 0: the latest one. */
+  /**
+   * @param {string | 0} revision 0: the latest one.
+   * @param {AbortSignal} [signal]
+   */
   async function refresh(revision, signal) {
     const save = lastSave?.table === table.name && lastSave.revision === revision ? lastSave : undefined
     const saved = save ? 'Saved. ' : ''

@@ -4,13 +4,18 @@
 import { encode, hex, shown } from './bytes.js'
 
 // Not encodeURIComponent: a key need not be UTF-8.
+/** @param {Bytes} bytes */
 const escaped = bytes => bytes.replace(/[^\w./~-]/g, byte => `%${hex(byte).toUpperCase()}`)
+/** @param {string} text */
 const unescaped = text => encode(text).replace(/%([\da-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)))
 
+/** @param {string} table @param {'folder' | 'key' | 'new'} [view] @param {Bytes} [path] */
 export const linkTo = (table, view, path) => `#/tables/${encodeURIComponent(table)}${view ? `/${view}/${escaped(path)}` : ''}`
 
+/** @param {string} table */
 export const linkToReleases = table => `#/releases/${encodeURIComponent(table)}`
 
+/** @param {string} table @param {Bytes} prefix */
 export const linkToLog = (table, prefix) => `#/log/${encodeURIComponent(table)}${prefix ? `/prefix/${escaped(prefix)}` : ''}`
 
 export function currentRoute() {

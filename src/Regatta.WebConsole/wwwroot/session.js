@@ -1,19 +1,34 @@
 // The user's token, kept in this browser tab only. Sign-in by OpenID Connect uses the authorization code flow with PKCE (RFC 7636).
 // The browser talks to the issuer itself, so it also works at a node that cannot reach the issuer.
 
+/**
+ * @typedef {{ id: string, secret?: string, endpoint: string }} Client
+ * @typedef {{ token?: string, prompt?: string, client?: Client, refreshToken?: string, renewAt?: number, expiry?: number }} Session
+ * @typedef {{ issuer?: string, client?: Client, state?: string, nonce?: string, verifier?: string, hash?: string }} Attempt
+ * @typedef {{ session: Session, attempt: Attempt }} Stored
+ */
+
 // A proxy may serve the consoles of unrelated sites under one origin.
+/** @param {string} name */
 const keyOf = name => `regatta-${name}:${location.pathname}`
+/** @type {<Name extends keyof Stored>(name: Name) => Stored[Name]} */
 const load = name => JSON.parse(sessionStorage.getItem(keyOf(name))) ?? {}
+/** @type {<Name extends keyof Stored>(name: Name, value: Stored[Name]) => void} */
 const save = (name, value) => sessionStorage.setItem(keyOf(name), JSON.stringify(value))
 
 const redirectUri = location.origin + location.pathname
+/** @param {ArrayBuffer | Uint8Array} bytes */
 const base64url = bytes => btoa(String.fromCharCode(...new Uint8Array(bytes))).replace(/[+/=]/g, sign => ({ '+': '-', '/': '_' })[sign] ?? '')
 const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)))
+/** @param {string} token @returns {{ iat: number, exp: number, nonce?: string }} */
 const claimsOf = token => JSON.parse(atob(token.split('.')[1].replaceAll('-', '+').replaceAll('_', '/')))
 const patience = 10_000
-let renewing
+/** @type {Promise<void>} */ let renewing
 
-/** Identifies the user from now on. */
+/**
+ * Identifies the user from now on.
+ * @param {string} token
+ */
 export const useToken = token => save('session', { token })
 
 export const hasToken = () => !!load('session').token
@@ -32,7 +47,10 @@ export async function currentToken() {
   return load('session').token
 }
 
-/** Sends the browser to the issuer's page. */
+/**
+ * Sends the browser to the issuer's page.
+ * @param {v1ext.SignInInfo} info
+ */
 export async function beginSignIn({ issuer, clientId, browser }) {
   if (!browser) throw new Error(`This node does not know the sign-in page of ${issuer}. Use another node, or a token.`)
   if (!isSecureContext) throw new Error('Open the console with https:// to sign in.')
@@ -65,6 +83,7 @@ export async function finishSignIn() {
   save('session', session)
 }
 
+/** @param {Session} session */
 async function renew(session) {
   // After a failure the old token serves until it expires. Then the node asks for a new sign-in.
   const next = await redeem(session.client, { grant_type: 'refresh_token', refresh_token: session.refreshToken })
@@ -72,6 +91,7 @@ async function renew(session) {
   if (load('session').token === session.token) save('session', next)
 }
 
+/** @param {Client} client @param {Record<string, string>} grant @returns {Promise<Session>} */
 async function redeem(client, grant) {
   const body = new URLSearchParams({ client_id: client.id, ...(client.secret && { client_secret: client.secret }), ...grant })
   const reply = await fetch(client.endpoint, { method: 'POST', body, signal: AbortSignal.timeout(patience) }).then(one => one.json()).catch(() => {
@@ -84,4 +104,5 @@ async function redeem(client, grant) {
   return { token: reply.id_token, client, refreshToken, renewAt: Date.now() + lifetime / 2, expiry: Date.now() + lifetime }
 }
 
+/** @param {{ error?: string, error_description?: string }} answer */
 const refusal = answer => new Error(`The identity provider refused the sign-in: ${answer.error_description ?? answer.error ?? 'no ID token'}`)

@@ -17,16 +17,22 @@ const looks = {
   UNHEALTHY: { word: 'Unhealthy', color: 'bad', weight: 4 },
 }
 
-/** A site's late tables. The catalogue is replicated like a table, but users do not count it as one. */
+/**
+ * A site's late tables. The catalogue is replicated like a table, but users do not count it as one.
+ * @param {Site} site
+ */
 function lateTablesOf({ stalest = [], lateTables = 0 }) {
   const listed = stalest.filter(table => table.name !== '$catalogue')
   return { listed, total: lateTables - (stalest.length - listed.length) }
 }
 
-/** The staleness that the site has reported. The node adds the report's age, which counts as soon as the next report is overdue. */
+/**
+ * The staleness that the site has reported. The node adds the report's age, which counts as soon as the next report is overdue.
+ * @param {Site} site
+ */
 function lagOf(site) {
   if (site.stalenessMs === undefined) return 'lag unknown'
-  return `lag ≤ ${duration(Math.max(0, site.stalenessMs - (site.ageMs > overdueAfter ? 0 : site.ageMs)))}`
+  return `lag ≤ ${duration(Math.max(0, Number(site.stalenessMs) - (site.ageMs > overdueAfter ? 0 : site.ageMs)))}`
 }
 
 /** A site in the picture: its card, and its link to its upstream. */
@@ -41,6 +47,7 @@ function card() {
   const details = element('details', {}, summary, late)
   const node = element('li', {}, element('div', { class: 'wire' }, lag),
     element('div', { class: 'card' }, element('div', { class: 'bar apart' }, name, word), facts, why, details))
+  /** @param {SiteEntry} entry */
   const update = ({ site, look, isOwn, relay, below }) => {
     node.className = `site ${look.color}-site depth-${Math.min(pathFrom(relay).length, 3)}`
     word.className = `badge ${look.color}`
@@ -66,11 +73,14 @@ function card() {
 
 function lateTable() {
   const node = element('li')
-  const update = ({ name, revision = 0, following: { leaderRevision = 'unknown', stalenessMs } }) => write(node,
-    `${name}: revision ${revision} of ${leaderRevision}, staleness ${stalenessMs === undefined ? 'unknown' : duration(Number(stalenessMs))}`)
+  /** @param {v1ext.FollowedTable} table */
+  const update = ({ name, revision = '0', following: { leaderRevision, stalenessMs } }) => write(node,
+    `${name}: revision ${revision} of ${leaderRevision ?? 'unknown'}, `
+    + `staleness ${stalenessMs === undefined ? 'unknown' : duration(Number(stalenessMs))}`)
   return { node, update }
 }
 
+/** @param {v1ext.HealthResponse.Verdict} verdict @param {SiteEntry[]} all */
 function summarize(verdict, all) {
   if (verdict === 'HEALTHY') return all.length === 1 ? 'The site is healthy' : `All ${all.length} sites are healthy`
   if (verdict !== 'UNHEALTHY') return 'No problem was found, but not everything could be checked'
@@ -79,11 +89,15 @@ function summarize(verdict, all) {
   return `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${unwell[0].site.name}`
 }
 
-/** This site and the relays come right after the problems. */
+/**
+ * This site and the relays come right after the problems.
+ * @param {SiteEntry} entry
+ */
 const weight = ({ look, isOwn, below }) => look.weight + (isOwn || below.length ? 2 : 0)
 
 const byName = new Intl.Collator('en', { numeric: true }).compare
 
+/** @returns {Page} */
 export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
   const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
@@ -96,10 +110,11 @@ export function sites() {
   const rest = element('span', { role: 'status' })
   const showMore = button('Show more', () => showFollowers(most + 4 * pageSize))
   const footer = element('p', { class: 'bar rest', hidden: true }, rest, showMore)
-  let others = []
+  /** @type {SiteEntry[]} */ let others = []
   let most = pageSize
   search.node.hidden = true
 
+  /** @param {number} limit */
   function showFollowers(limit) {
     most = limit
     const text = search.input.value.trim().toLowerCase().replace(/\*$/, '')
@@ -114,9 +129,12 @@ export function sites() {
     footer.hidden = !left.length && (!text || matching.length > 0)
   }
 
+  /** @param {AbortSignal} signal */
   const refresh = async signal => {
     const [{ sites: reports, verdict }] = await Promise.all([call('regatta.v1ext.Site/Health', {}, signal), lastHour.refresh(signal)])
-    const known = reports.map(site => ({ findings: [], ...site, ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
+    const known = reports.map(site =>
+      ({ ...site, findings: site.findings ?? [], ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
+    /** @type {SiteEntry[]} */
     const all = known.map((site, index) => ({ site, look: looks[site.verdict ?? 'UNKNOWN'], isOwn: index === 0 }))
     link(all)
     all.sort((a, b) => weight(b) - weight(a) || byName(a.site.name, b.site.name))

@@ -3,21 +3,32 @@
 import { call, stream, withMessage } from './api.js'
 import { encode, endOf } from './bytes.js'
 
+/** @param {mvcc.v1.KeyValue} [kv] @returns {KeyRecord | null} */
 const recordOf = kv => kv ? { ...kv, key: atob(kv.key), value: atob(kv.value ?? '') } : null
+/** @param {Bytes} prefix */
 const range = (prefix, from = prefix) => ({ key: btoa(from || '\0'), rangeEnd: btoa(endOf(prefix)) })
 
+/** @param {string} name */
 export function openTable(name) {
   const table = btoa(encode(name))
+  /** @param {Input<v1.RangeRequest>} request @param {AbortSignal} signal */
   const read = (request, signal) => call('regatta.v1.KV/Range', { table, ...request }, signal)
   return {
     name,
 
-    /** The key's record, or null. Transfers the value only if the key has changed since `known`. */
+    /**
+     * The key's record, or null. Transfers the value only if the key has changed since `known`.
+     * @param {Bytes} key
+     * @param {KeyRecord | null} known
+     * @param {AbortSignal} signal
+     */
     async get(key, known, signal) {
+      /** @param {boolean} keysOnly */
       const one = async keysOnly => recordOf((await read({ key: btoa(key), keysOnly }, signal)).kvs?.[0])
       return known && (await one(true))?.modRevision === known.modRevision ? known : one(false)
     },
 
+    /** @param {Bytes} prefix @param {Bytes} from @param {number} limit @param {AbortSignal} signal */
     async keys(prefix, from, limit, signal) {
       const { kvs = [], more, header } = await read({ ...range(prefix, from), keysOnly: true, limit }, signal)
       return { keys: kvs.map(kv => atob(kv.key)), more, revision: header.revision }
@@ -25,10 +36,15 @@ export function openTable(name) {
 
     /**
      * Writes a value, or deletes the key if it is null, provided that the key is still as in `base`.
+     * @param {Bytes} name
+     * @param {KeyRecord | null} base
+     * @param {Bytes | null} value
+     * @param {string} message
      * @returns Whether it succeeded, and the key's record afterwards.
      */
     async swap(name, base, value, message) {
       const key = btoa(name)
+      /** @type {mvcc.v1.RequestOp} */
       const change = value === null ? { requestDeleteRange: { key } } : { requestPut: { key, value: btoa(value) } }
       const { succeeded, responses } = await call('regatta.v1.KV/Txn', {
         table,
@@ -39,29 +55,46 @@ export function openTable(name) {
       return { succeeded, record: recordOf(responses.at(-1).responseRange.kvs?.[0]) }
     },
 
-    /** As `swap`, with the value of an earlier revision. The server decides whether the key may be reverted. */
+    /**
+     * As `swap`, with the value of an earlier revision. The server decides whether the key may be reverted.
+     * @param {Bytes} name
+     * @param {KeyRecord | null} base
+     * @param {Int64} revision
+     * @param {string} message
+     */
     async revert(name, base, revision, message) {
       const [key, signal] = [btoa(name), AbortSignal.timeout(30_000)]
       const { kvs, header } = await read({ key }, signal)
       if (kvs?.[0].modRevision !== base?.modRevision) return { succeeded: false, record: recordOf(kvs?.[0]) }
+      /** @type {v1ext.PastState} */
       const request = { table, key, revision, plannedAt: header.revision }
       const succeeded = await call('regatta.v1ext.History/Revert', request, signal, withMessage(message))
         .then(() => true, error => error.reason === 'CONDITION_FAILED' ? false : Promise.reject(error))
       return { succeeded, record: recordOf((await read({ key, consistency: 'SITE' }, signal)).kvs?.[0]) }
     },
 
-    /** The last `most` changes of a key, newest first. */
+    /**
+     * The last `most` changes of a key, newest first.
+     * @param {Bytes} key
+     * @param {number} most
+     * @param {AbortSignal} signal
+     */
     async history(key, most, signal) {
-      let last = []
+      /** @type {v1ext.KeyChange[]} */ let last = []
       for await (const { changes = [] } of stream('regatta.v1ext.History/Key', { table, key: btoa(key) }, signal)) {
         last = [...last, ...changes].slice(-most)
       }
       return last.reverse().map(({ kv, ...change }) => ({ ...change, record: recordOf(kv) }))
     },
 
+    /** @param {Bytes} prefix @param {Int64 | undefined} before @param {number} limit @param {AbortSignal} signal */
     log: (prefix, before, limit, signal) => call('regatta.v1ext.History/Log', { table, prefix: btoa(prefix), before, limit }, signal),
 
-    /** Batches of changes. The first one arrives when the watch has started. */
+    /**
+     * Batches of changes. The first one arrives when the watch has started.
+     * @param {Bytes} prefix
+     * @param {AbortSignal} signal
+     */
     async* watch(prefix, signal) {
       for await (const { events = [], end } of stream('regatta.v1.KV/Watch', { create: { watchId: 1, table, ...range(prefix) } }, signal)) {
         if (end) throw new Error(end.reason)
@@ -69,6 +102,7 @@ export function openTable(name) {
       }
     },
 
+    /** @param {string | 0} revision @param {AbortSignal} [signal] */
     sitesWith: (revision, signal) => call('regatta.v1ext.Site/RevisionSites', { table, revision }, signal),
   }
 }

@@ -1,15 +1,19 @@
 // Checks JSON and YAML. The verdicts are those of `regatta apply` (FileSyntax.cs), and a test compares them.
 
 import * as cm from './vendor/codemirror.js'
+/** @import { Diagnostic } from '@codemirror/lint' */
 
 const templateTag = /^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")/m
 const blockScalar = /^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*/gm
 
+/** @param {string} text @param {number} from @param {number} to @param {string} message @returns {Diagnostic} */
 const problem = (text, from, to, message) =>
   ({ from: Math.min(from, text.length), to: Math.min(to, text.length), message, severity: 'error' })
 
+/** @param {string} text */
 export function jsonProblems(text) {
-  const problems = []
+  /** @type {Diagnostic[]} */ const problems = []
+  /** @param {string} message @param {number} at @param {number} length */
   const report = (message, at, length) => problems.push(problem(text, at, at + length, message))
   let awaitsColon = false
   cm.visitJson(text.replace(/^\uFEFF/, ' '), {
@@ -22,7 +26,10 @@ export function jsonProblems(text) {
   return problems
 }
 
-/** Changes only white space. JSON.stringify would round large numbers, and drop comments and repeated names. */
+/**
+ * Changes only white space. JSON.stringify would round large numbers, and drop comments and repeated names.
+ * @param {string} json
+ */
 export function indented(json) {
   // The library's applyEdits copies the whole text for each edit.
   let result = '', end = 0
@@ -33,6 +40,7 @@ export function indented(json) {
   return (result + json.slice(end)).trimEnd() + (json.match(/\r?\n$/)?.[0] ?? '')
 }
 
+/** @param {string} text */
 export function yamlProblems(text) {
   for (;;) {
     const documents = cm.parseAllDocuments(text, { prettyErrors: false })
@@ -43,12 +51,21 @@ export function yamlProblems(text) {
   }
 }
 
-/** Whether Helm, Jinja or ERB still have to turn the text into YAML. */
+/**
+ * Whether Helm, Jinja or ERB still have to turn the text into YAML.
+ * @param {string} text
+ */
 export const isTemplate = text => templateTag.test(text.replace(blockScalar, '')) && yamlProblems(text).length > 0
 
-/** Kubernetes accepts any indentation inside quotes. This joins the lines of the first value that the parser has cut short. */
+/**
+ * Kubernetes accepts any indentation inside quotes. This joins the lines of the first value that the parser has cut short.
+ * @param {string} text
+ * @param {import('yaml').Document[]} documents
+ * @returns {string | undefined}
+ */
 function withJoinedQuote(text, documents) {
   let joined
+  /** @param {unknown} _ @param {import('yaml').Scalar} scalar */
   const Scalar = (_, { range: [from, to] }) => {
     const quoted = text.slice(from).match(/^("([^"\\]|\\.)*"|'([^']|'')*')/s)?.[0] ?? ''
     if (from + quoted.length > to && quoted.includes('\n') && !quoted.includes('\n---'))

@@ -6,6 +6,9 @@ import { linkTo, linkToReleases } from './routes.js'
 import { isStaged, tableOf } from './staging.js'
 import { count, duration, size } from './text.js'
 
+/** @typedef {v1.TableStatus & { name: string, isListed?: boolean, isStaged?: boolean }} TableRow */
+
+/** @param {AbortSignal} signal @returns {Promise<TableRow[]>} */
 export async function allTables(signal) {
   const status = await call('regatta.v1.Cluster/Status', {}, signal).catch(error => error.code === 'permission_denied' ? null : Promise.reject(error))
   return status
@@ -13,6 +16,7 @@ export async function allTables(signal) {
     : ((await call('regatta.v1.Tables/List', {}, signal)).tables ?? []).map(({ name }) => ({ name, isListed: true }))
 }
 
+/** @param {TableRow} one */
 const links = one => element('div', { class: 'bar' }, element('a', { href: linkTo(one.name) }, one.name),
   one.isStaged ? element('a', { class: 'badge', href: linkToReleases(one.name) }, 'Releases') : '')
 
@@ -32,12 +36,13 @@ function newTable() {
     element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), submit))
 }
 
+/** @returns {Page} */
 export function tables() {
   const headline = element('h1', {}, 'Tables')
   const more = element('p', { class: 'soft' })
   const { node: find, input: filter } = searchBox('Search tables', () => show())
   const rows = table('Tables', [['Table'], ['Revision', 'number'], ['Size', 'number'], ['Leader', 'number wide'], ['Staleness', 'number wide']])
-  let all = []
+  /** @type {TableRow[]} */ let all = []
   const show = () => {
     const found = all.filter(one => one.name.includes(filter.value))
     write(more, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
@@ -45,6 +50,7 @@ export function tables() {
       links(one), one.revision ?? 0, size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
       one.following?.stalenessMs === undefined ? '' : duration(Number(one.following.stalenessMs))])
   }
+  /** @param {AbortSignal} signal */
   const refresh = async signal => {
     const found = await allTables(signal)
     const names = new Set(found.map(one => one.name))

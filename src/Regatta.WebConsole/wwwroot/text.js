@@ -1,5 +1,6 @@
 // How things are shown.
 
+/** @param {number} milliseconds */
 export function duration(milliseconds) {
   const seconds = milliseconds / 1000
   if (milliseconds < 10) return `${Number(milliseconds.toFixed(1))} ms`
@@ -9,11 +10,14 @@ export function duration(milliseconds) {
   return seconds < 172800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} days`
 }
 
+/** @param {Int64} milliseconds */
 export const time = milliseconds => new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })
 
+/** @param {Int64 | number} [milliseconds] */
 export const exactTime = milliseconds =>
   milliseconds ? new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'long' }) : 'unknown'
 
+/** @param {Int64 | number} [bytes] */
 export function size(bytes) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   let unit = 0
@@ -21,4 +25,5 @@ export function size(bytes) {
   return `${unit === 0 || bytes >= 10 ? Math.round(bytes) : bytes.toFixed(1)} ${units[unit]}`
 }
 
+/** @param {Int64 | number} number @param {string} one */
 export const count = (number, one, many = `${one}s`) => `${Number(number).toLocaleString('en')} ${Number(number) === 1 ? one : many}`

@@ -6,26 +6,33 @@ import { linkToReleases } from './routes.js'
 import { count, exactTime } from './text.js'
 
 const kinds = { election: 'Elections', promotion: 'Promotions', release: 'Releases' }
+/** @type {Partial<Record<v1ext.ReleaseEvent.Kind, Color>>} */
 const releaseColors = { ABORTED: 'bad', STUCK: 'bad', HELD: 'late', PAUSED: 'late', INTERRUPTED: 'late', HOTFIXED: 'late' }
+/** @type {Partial<Record<v1ext.ReleaseEvent.Kind, string>>} */
 const ofTable = { PLANNED: 'release plan set', HOTFIXED: 'hotfix applied', LIFTED: 'hotfix lifted' }
 
+/** @param {v1ext.LeaderElection} election */
 function electionCells({ leader, tables, moreTables }) {
   const names = [...tables.map(name => name === '$catalogue' ? 'the catalogue' : name), ...moreTables ? [count(moreTables, 'more table')] : []]
   return [badge('soft', 'Election'), `Node ${leader} became the leader of ${new Intl.ListFormat('en').format(names)}`]
 }
 
+/** @param {v1ext.SitePromotion} promotion */
 const promotionCells = ({ site, isForced }) =>
   [badge(isForced ? 'bad' : 'late', 'Promotion'), twoLines(`${site} became the leader site`, isForced ? 'Forced promotion' : 'Planned handover')]
 
+/** @param {string} name @param {v1ext.ReleaseEvent} event */
 function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }) {
   const step = ofTable[kind] ?? `${rollbackTo ? 'rollback' : 'release'} ${release} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
   return [badge(releaseColors[kind] ?? 'good', 'Release'),
     twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`), [author, message].filter(Boolean).join(' · '))]
 }
 
+/** @param {v1ext.TimelineEvent} event */
 const row = ({ timeMs, election, promotion, release, table }) =>
   [exactTime(timeMs), ...election ? electionCells(election) : promotion ? promotionCells(promotion) : releaseCells(table, release)]
 
+/** @returns {Page} */
 export function timeline() {
   const coverage = element('p', { class: 'soft' })
   const gaps = notice('late')
@@ -33,14 +40,15 @@ export function timeline() {
     ...Object.entries({ '': 'All events', ...kinds }).map(([value, text]) => element('option', { value }, text)))
   const rows = table('Timeline', [['Time', 'tight'], ['Kind', 'tight'], ['Event']], 'stacked')
   const empty = element('p', { class: 'empty', hidden: true }, 'This node knows of no such events.')
-  let all = []
+  /** @type {v1ext.TimelineEvent[]} */ let all = []
 
   function show() {
-    const found = all.filter(event => !kind.value || event[kind.value])
+    const found = all.filter(event => !kind.value || kind.value in event)
     rows.show([...found.entries()], ([at]) => found.length - at, ([, event]) => row(event))
     empty.hidden = found.length > 0
   }
 
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     const { events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables } = await call('regatta.v1ext.Site/Timeline', {}, signal)
     write(coverage, `Elections: the new leaders that node ${nodeId} has seen at this site since ${exactTime(electionsSinceMs)}. `

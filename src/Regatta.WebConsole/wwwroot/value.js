@@ -8,18 +8,23 @@ const dumpBytes = 1024
 // Far above the node's default limit, which gives the exact error. This one keeps a wrong file from freezing the tab.
 const mostUploadBytes = 32 << 20
 
+/** @param {Bytes} key @param {string} text @param {(text: string) => boolean} isTemplate */
 function languageOf(key, text, isTemplate) {
   if (/\.ya?ml$/i.test(key)) return isTemplate(text) ? 'Text' : 'YAML'
   return /\.json$/i.test(key) || /^\s*(\{\s*["}]|\[\s*["{[\]\d])/.test(text) ? 'JSON' : 'Text'
 }
 
+/** @param {Bytes} bytes */
 function hexDump(bytes) {
   const rows = bytes.slice(0, dumpBytes).match(/.{1,16}/gs).map((row, index) =>
     `${(index * 16).toString(16).padStart(4, '0')}  ${[...row].map(hex).join(' ').padEnd(47)}  ${row.replace(/[^ -~]/g, '.')}`)
   return element('pre', { class: 'code', tabindex: 0 }, rows.join('\n'), bytes.length > dumpBytes ? '\n…' : '')
 }
 
-/** @param keyOf Returns the key's name, which may change while a key is being created. */
+/**
+ * @param {() => Bytes} keyOf Returns the key's name, which may change while a key is being created.
+ * @param {() => void} onChange
+ */
 export async function valueField(keyOf, onChange) {
   const { editor } = await import('./editor.js')
   const { indented, isTemplate } = await import('./syntax.js')
@@ -32,10 +37,13 @@ export async function valueField(keyOf, onChange) {
   const area = element('div', { class: 'value' })
   const verdict = element('span', { role: 'status' })
   const encoding = element('span', { class: 'soft' })
-  let original, source, text
+  /** @type {Bytes} */ let original
+  /** @type {ReturnType<typeof editable>} */ let source
+  /** @type {ReturnType<typeof editor>} */ let text
 
   const bytes = () => text ? source.toBytes(text.text()) : original
 
+  /** @param {Bytes} value */
   function show(value, readOnly = false) {
     text?.close()
     original = value
@@ -50,6 +58,7 @@ export async function valueField(keyOf, onChange) {
 
   const guessLanguage = () => setLanguage(text ? languageOf(keyOf(), text.text(), isTemplate) : 'Text')
 
+  /** @param {string} name */
   function setLanguage(name) {
     syntax.value = name
     format.hidden = name !== 'JSON'
@@ -57,6 +66,7 @@ export async function valueField(keyOf, onChange) {
     onCheck(text?.problem())
   }
 
+  /** @param {string} [problem] */
   function onCheck(problem) {
     verdict.className = problem ? 'bad' : 'good'
     write(verdict, problem ?? (syntax.value === 'Text' ? '' : `Valid ${syntax.value}`))

@@ -1,0 +1,67 @@
+// The types that several of the console's scripts share. Those of the API, such as v1ext.SiteReport, come from protocol.mjs.
+
+/** A number of 64 bits, which is a string in the API's JSON. */
+type Int64 = `${number}`
+
+/** A message as a request, which also accepts plain numbers. */
+type Input<T> = T extends Int64 ? string | number : T extends object ? { [Field in keyof T]: Input<T[Field]> } : T
+
+/** A byte string: see bytes.js. */
+type Bytes = string
+
+type Content = Node | string
+type Cell = Content | number
+type Color = 'good' | 'late' | 'bad' | 'soft'
+type EventHandlers = { [Name in keyof HTMLElementEventMap as `on${Name}`]?: (event: HTMLElementEventMap[Name]) => void }
+type Attributes = EventHandlers & Record<string, unknown>
+
+type Route = ReturnType<typeof import('../wwwroot/routes.js').currentRoute>
+type TableClient = ReturnType<typeof import('../wwwroot/store.js').openTable>
+type NodeHealth = Awaited<ReturnType<typeof import('../wwwroot/health.js').checkHealth>>['nodes'][number]
+
+/** Unlike in the API, key and value are byte strings. */
+type KeyRecord = mvcc.v1.KeyValue
+type KeyChange = Omit<v1ext.KeyChange, 'kv'> & { record: KeyRecord | null }
+
+interface Pane {
+  content: Content[]
+  refresh?(signal: AbortSignal): unknown
+  isDirty?(): boolean
+  close?(): void
+}
+
+interface Page extends Pane {
+  /** Milliseconds between refreshes. */
+  interval: number
+  refresh(signal: AbortSignal): Promise<unknown>
+  navigate?(route: Route): void
+}
+
+interface DiffView {
+  node: HTMLElement
+  close(): void
+}
+
+interface PendingWrite {
+  verb: string
+  key: Bytes
+  /** The record that the user has seen; null: no such key. */
+  base: KeyRecord | null
+  /** Null deletes the key. */
+  value: Bytes | null
+  /** Set for a revert: the revision that has this value. */
+  revision?: Int64
+  warning?: string | false
+  message?: string
+}
+
+type Site = Omit<v1ext.SiteReport, 'ageMs'> & { ageMs?: number }
+
+/** A site in the tree of relays. */
+interface SiteEntry {
+  site: Site
+  look: { word: string, color: string, weight: number }
+  isOwn: boolean
+  relay?: SiteEntry
+  below?: SiteEntry[]
+}
