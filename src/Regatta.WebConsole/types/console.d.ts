@@ -60,8 +60,8 @@ type Site = Omit<v1ext.SiteReport, 'ageMs'> & { ageMs?: number }
 /** A site in the tree of relays. */
 interface SiteEntry {
   site: Site
-  look: { word: string, color: string, weight: number }
-  isOwn: boolean
+  style: { label: string, color: string, weight: number }
+  isLocal: boolean
   relay?: SiteEntry
-  below?: SiteEntry[]
+  descendants?: SiteEntry[]
 }

@@ -1,8 +1,8 @@
 // Who has which rights.
 
 import { call } from './api.js'
-import { shown } from './bytes.js'
-import { badge, element, notice, searchBox, section, table, write } from './page.js'
+import { printable } from './bytes.js'
+import { badge, element, notice, searchBox, section, setText, table } from './page.js'
 import { count, exactTime } from './text.js'
 
 /** @type {(keyof v1ext.AccessRule)[]} */
@@ -14,12 +14,12 @@ const rightsOf = rule => rights.filter(right => rule[right])
 /** @param {v1ext.AccessRule} rule */
 const row = rule => [
   rule.who === '*' ? '* (everyone)' : rule.who, rule.tables === '*' ? 'all tables' : element('code', {}, rule.tables),
-  rule.prefix ? element('code', {}, `${shown(atob(rule.prefix))}…`) : 'all keys',
+  rule.prefix ? element('code', {}, `${printable(atob(rule.prefix))}…`) : 'all keys',
   element('div', { class: 'bar' }, ...rightsOf(rule).map(right => badge(right === 'admin' ? 'late' : 'soft', right)))]
 
 /** @returns {Page} */
 export function access() {
-  const more = element('p', { class: 'soft' })
+  const subtitle = element('p', { class: 'soft' })
   const open = notice('late')
   const search = searchBox('Search rules', () => show())
   const rows = table('Access rules', [['Who'], ['Tables'], ['Keys'], ['Rights']], 'stacked')
@@ -37,16 +37,18 @@ export function access() {
     if (all) return
     const { rules = [], tokens = [] } = await call('regatta.v1ext.Access/List', {}, signal)
     all = rules
-    write(more, `${count(rules.length, 'rule')} as of ${exactTime(Date.now())}. A user also has the rights of their groups and of everyone.`)
+    setText(subtitle, `${count(rules.length, 'rule')} as of ${exactTime(Date.now())}. `
+      + 'A user also has the rights of their groups and of everyone.')
     open.show(!rules.length && 'There are no access rules, so anyone who can connect has full access. Add one with regatta access grant.')
-    rows.whole.hidden = search.node.hidden = !rules.length
-    write(owners, tokens.length ? `Regatta has issued tokens to ${new Intl.ListFormat('en').format(tokens)}.` : 'Regatta has issued no tokens.')
+    rows.node.hidden = search.node.hidden = !rules.length
+    setText(owners,
+      tokens.length ? `Regatta has issued tokens to ${new Intl.ListFormat('en').format(tokens)}.` : 'Regatta has issued no tokens.')
     show()
   }
 
   return {
-    content: [element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Access'), more), search.node),
-      open.node, rows.whole, section('Tokens', owners)],
+    content: [element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Access'), subtitle), search.node),
+      open.node, rows.node, section('Tokens', owners)],
     refresh,
     interval: 3000,
   }

@@ -51,8 +51,9 @@ export async function* stream(method, request, signal) {
   for (const reader = reply.body.getReader(); ;) {
     const { value, done } = await reader.read()
     if (done) throw new ApiError({ code: 'unavailable', message: 'The connection to this node broke.' })
-    rest = joined(rest, value)
-    for (let length; rest.length >= 5 && rest.length >= 5 + (length = new DataView(rest.buffer, rest.byteOffset).getUint32(1)); rest = rest.subarray(5 + length)) {
+    rest = concat(rest, value)
+    for (let length; rest.length >= 5 && rest.length >= 5 + (length = new DataView(rest.buffer, rest.byteOffset).getUint32(1));
+      rest = rest.subarray(5 + length)) {
       const message = JSON.parse(new TextDecoder().decode(rest.subarray(5, 5 + length)))
       if (rest[0] === 0) yield message
       else if (message.error) throw new ApiError(message.error)
@@ -66,12 +67,12 @@ export async function* stream(method, request, signal) {
  * @param {string} type
  * @param {BodyInit} body
  * @param {AbortSignal} signal
- * @param {Record<string, string>} [more]
+ * @param {Record<string, string>} [extraHeaders]
  */
-async function post(method, type, body, signal, more) {
+async function post(method, type, body, signal, extraHeaders) {
   const token = await currentToken()
   // An open tab is no proof for a release, and a closed one is no lost reader.
-  const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...more }
+  const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...extraHeaders }
   try {
     return await fetch(method, { method: 'POST', body, signal, headers })
   } catch (error) {
@@ -81,7 +82,7 @@ async function post(method, type, body, signal, more) {
 }
 
 /** @param {Uint8Array} a @param {Uint8Array} b */
-function joined(a, b) {
+function concat(a, b) {
   const both = new Uint8Array(a.length + b.length)
   both.set(a)
   both.set(b, a.length)

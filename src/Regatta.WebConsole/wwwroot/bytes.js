@@ -30,13 +30,13 @@ export function decode(bytes) {
  * Text as it is, and binary data with \xNN.
  * @param {Bytes} bytes
  */
-export const shown = bytes => decode(bytes) ?? bytes.replace(/[^ -~]/g, byte => `\\x${hex(byte)}`)
+export const printable = bytes => decode(bytes) ?? bytes.replace(/[^ -~]/g, byte => `\\x${hex(byte)}`)
 
 /**
  * The end of the range of all keys with this prefix. A zero byte means that it has no end.
  * @param {Bytes} prefix
  */
-export const endOf = prefix => prefix.replace(/\xff+$/, '').replace(/.$/s, last => String.fromCharCode(last.charCodeAt(0) + 1)) || '\0'
+export const prefixEnd = prefix => prefix.replace(/\xff+$/, '').replace(/.$/s, last => String.fromCharCode(last.charCodeAt(0) + 1)) || '\0'
 
 /** @param {Bytes} key */
 export const folderOf = key => key.slice(0, key.lastIndexOf('/') + 1)

@@ -1,12 +1,12 @@
 // The changes of a release or a draft: one entry per key, which opens to show the difference.
 
 import { call } from './api.js'
-import { shown } from './bytes.js'
+import { printable } from './bytes.js'
 import { element } from './page.js'
-import { difference } from './review.js'
+import { diffView } from './review.js'
 
-const mostKeys = 100
-const openKeys = 3
+const maxKeys = 100
+const expandedKeys = 3
 
 /** @param {string} table */
 export function changeList(table) {
@@ -22,10 +22,11 @@ export function changeList(table) {
   /** @param {v1ext.ValueChange} change @param {number} index */
   function entry({ key, before, after }, index) {
     const action = before === undefined ? 'Created' : after === undefined ? 'Deleted' : 'Changed'
-    const details = element('details', { open: index < openKeys },
-      element('summary', {}, element('span', { class: 'grow mono' }, shown(atob(key))), element('span', { class: 'soft small' }, action)))
+    const details = element('details', { open: index < expandedKeys },
+      element('summary', {}, element('span', { class: 'grow mono' }, printable(atob(key))),
+        element('span', { class: 'soft small' }, action)))
     details.addEventListener('toggle', async () => {
-      const view = await difference(before && atob(before), after && atob(after))
+      const view = await diffView(before && atob(before), after && atob(after))
       views.push(view)
       details.append(view.node)
     }, { once: true })
@@ -38,7 +39,7 @@ export function changeList(table) {
     const { signal } = loading = new AbortController()
     node.replaceChildren(element('p', { class: 'empty' }, 'Loading…'))
     try {
-      const { changes = [], more, violations = [] } = await call('regatta.v1ext.Releases/Diff', { table, release, limit: mostKeys }, signal)
+      const { changes = [], more, violations = [] } = await call('regatta.v1ext.Releases/Diff', { table, release, limit: maxKeys }, signal)
       node.replaceChildren(
         ...violations.map(text => element('p', { class: 'notice late' }, `Guard violated: ${text}`)),
         changes.length ? element('ol', { class: 'history' }, ...changes.map(entry)) : element('p', { class: 'empty' }, 'No changes.'),

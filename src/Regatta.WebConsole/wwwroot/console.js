@@ -3,12 +3,12 @@
 import { access } from './access.js'
 import { call } from './api.js'
 import { backups } from './backups.js'
-import { shown } from './bytes.js'
-import { nameSite, showTitle } from './header.js'
+import { printable } from './bytes.js'
+import { refreshHeader, showTitle } from './header.js'
 import { keys } from './keys.js'
 import { log } from './log.js'
 import { nodes } from './nodes.js'
-import { button, element, modal, notice, write } from './page.js'
+import { button, element, modal, notice, setText } from './page.js'
 import { releases } from './releases.js'
 import { currentRoute } from './routes.js'
 import { beginSignIn, finishSignIn, hasToken, signOut, useToken } from './session.js'
@@ -20,13 +20,13 @@ const failedSignIn = await finishSignIn().catch(error => error)
 const main = document.querySelector('main')
 const account = document.getElementById('account')
 const problem = notice('bad')
-const patience = 10_000
+const refreshTimeout = 10_000
 /** @type {Page} */ let page
 /** @type {string} */ let pageName
 /** @type {AbortController} */ let polling
 
 /** @param {Route} route @returns {[string, (table: string) => Page]} */
-function choose({ section, table }) {
+function pageFor({ section, table }) {
   switch (section) {
     case 'nodes': return ['Nodes', nodes]
     case 'timeline': return ['Timeline', timeline]
@@ -41,7 +41,7 @@ function choose({ section, table }) {
 
 function show() {
   const route = currentRoute()
-  const [title, create] = choose(route)
+  const [title, create] = pageFor(route)
   if (pageName !== `${route.section}/${route.table}`) {
     pageName = `${route.section}/${route.table}`
     if (page) main.focus({ preventScroll: true })
@@ -50,7 +50,7 @@ function show() {
     main.replaceChildren(problem.node, ...page.content)
   }
   page.navigate?.(route)
-  showTitle(shown(route.path), title)
+  showTitle(printable(route.path), title)
   const current = route.table ? '#/tables' : `#/${route.section}`
   for (const link of document.querySelectorAll('nav a'))
     link.setAttribute('aria-current', link.getAttribute('href') === current ? 'page' : 'false')
@@ -60,12 +60,12 @@ function show() {
 async function poll() {
   polling?.abort()
   const { signal } = polling = new AbortController()
-  write(account, hasToken() ? 'Sign out' : 'Sign in')
+  setText(account, hasToken() ? 'Sign out' : 'Sign in')
   while (!signal.aborted && !document.hidden) {
-    const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)])).then(() => {}, failure => failure)
+    const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(refreshTimeout)])).then(() => {}, failure => failure)
     if (signal.aborted) return
     problem.show(error?.code === 'unauthenticated' ? 'Sign in to see this page.' : error?.message)
-    if (error?.code !== 'unauthenticated') nameSite()
+    if (error?.code !== 'unauthenticated') refreshHeader()
     // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
     main.classList.toggle('failed', !!error && !page.isDirty?.())
     if (error?.code === 'unauthenticated') return signIn(hasToken() && error.message)
@@ -79,24 +79,26 @@ async function poll() {
 function signIn(reason) {
   if (document.getElementById('token')) return
   const token = element('input', { id: 'token', type: 'password', autocomplete: 'current-password', required: true, pattern: '[ -~]+' })
-  const refusal = notice('bad')
+  const errorNotice = notice('bad')
   const submit = () => {
     useToken(token.value.trim())
     dialog.close()
     dialog.remove()
-    nameSite(true)
+    refreshHeader(true)
     poll()
   }
   const provider = element('div', { class: 'bar' })
   call('regatta.v1ext.Access/GetSignIn').then(site => {
     if (!site.issuer) return
-    const begin = button(`Sign in with ${new URL(site.issuer).host}`, () => beginSignIn(site).catch(error => refusal.show(error.message)), 'primary')
+    const begin = button(`Sign in with ${new URL(site.issuer).host}`,
+      () => beginSignIn(site).catch(error => errorNotice.show(error.message)), 'primary')
     provider.append(begin)
     if (!token.value) begin.focus()
-  }, error => refusal.show(error.message))
-  refusal.show(reason)
-  const dialog = modal('Sign in', submit, refusal.node, provider,
-    element('p', { class: 'soft' }, 'An administrator can create a token with ', element('code', {}, 'regatta access token create NAME'), '.'),
+  }, error => errorNotice.show(error.message))
+  errorNotice.show(reason)
+  const dialog = modal('Sign in', submit, errorNotice.node, provider,
+    element('p', { class: 'soft' }, 'An administrator can create a token with ',
+      element('code', {}, 'regatta access token create NAME'), '.'),
     element('label', {}, 'Token', token),
     element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), element('button', { class: 'primary' }, 'Continue')))
 }

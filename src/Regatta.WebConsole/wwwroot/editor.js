@@ -46,7 +46,7 @@ const common = [
 const nothingDeleted = cm.EditorView.theme({ '.cm-deletedChunk': { display: 'none' } })
 
 // Without this, CodeMirror would turn each CR into a line break.
-const keepingCr = cm.EditorState.lineSeparator.of('\n')
+const preserveCr = cm.EditorState.lineSeparator.of('\n')
 
 /**
  * In a shadow root CodeMirror uses constructed style sheets, so the content security policy need not allow inline styles.
@@ -78,7 +78,7 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
     return problems
   }, { delay: 250 })]
   const { node, view, close } = mount('Value', text, [
-    text.includes('\r') ? keepingCr : [],
+    text.includes('\r') ? preserveCr : [],
     syntax.of(checked()),
     cm.EditorState.readOnly.of(readOnly),
     cm.history(),
@@ -104,7 +104,7 @@ export function editor(text, language, { readOnly, onChange, onCheck }) {
 
 /** @param {string} before @param {string} after */
 export const diff = (before, after) => mount('Difference', after, [
-  keepingCr,
+  preserveCr,
   cm.EditorState.readOnly.of(true),
   before ? [] : nothingDeleted,
   cm.unifiedMergeView({ original: cm.Text.of(before.split('\n')), mergeControls: false, collapseUnchanged: {} }),

@@ -1,11 +1,11 @@
 // The pane for a folder: which sites have a revision of the table, and changes as they happen.
 
-import { shown } from './bytes.js'
-import { element, notice, write } from './page.js'
+import { printable } from './bytes.js'
+import { element, notice, setText } from './page.js'
 import { rollout } from './rollout.js'
 import { linkTo } from './routes.js'
 
-const mostChanges = 200
+const maxChanges = 200
 
 /** @param {TableClient} table @param {Bytes} folder @returns {Pane} */
 export function folderPane(table, folder) {
@@ -22,7 +22,8 @@ export function folderPane(table, folder) {
 
   /** @param {KeyRecord & { isDeleted: boolean }} event */
   const row = ({ key, value, modRevision, isDeleted }) => element('li', {}, element('span', { class: 'soft' }, modRevision), ' ',
-    element('a', { href: linkTo(table.name, 'key', key) }, shown(key)), isDeleted ? ' was deleted' : ` = ${shown(value).slice(0, 200)}`)
+    element('a', { href: linkTo(table.name, 'key', key) }, printable(key)),
+      isDeleted ? ' was deleted' : ` = ${printable(value).slice(0, 200)}`)
 
   // Only on request: a watch takes one of the six connections that all tabs of a browser share.
   async function follow() {
@@ -31,15 +32,15 @@ export function folderPane(table, folder) {
     problem.show()
     try {
       for await (const events of table.watch(folder, signal)) {
-        write(state, 'Watching')
-        changes.prepend(...events.slice(-mostChanges).reverse().map(row))
-        while (changes.children.length > mostChanges) changes.lastChild.remove()
+        setText(state, 'Watching')
+        changes.prepend(...events.slice(-maxChanges).reverse().map(row))
+        while (changes.children.length > maxChanges) changes.lastChild.remove()
       }
     } catch (error) {
       if (!signal.aborted) problem.show(error.message)
     }
     live.checked = false
-    write(state, '')
+    setText(state, '')
   }
 
   return {

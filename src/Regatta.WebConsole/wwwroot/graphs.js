@@ -1,7 +1,7 @@
 // Graphs of the last hour, from the samples that the node keeps.
 
 import { call } from './api.js'
-import { element, svg, write } from './page.js'
+import { element, setText, svg } from './page.js'
 import { duration, size } from './text.js'
 
 const sampleInterval = 10_000
@@ -9,7 +9,7 @@ const colors = 8
 
 const number = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 }).format
 /** @param {number} time @param {'short' | 'medium'} timeStyle */
-const clock = (time, timeStyle) => new Date(time).toLocaleTimeString([], { timeStyle })
+const formatTime = (time, timeStyle) => new Date(time).toLocaleTimeString([], { timeStyle })
 
 /**
  * `values` names the lines of a graph and gives their values in a sample. A missing value is a gap.
@@ -21,7 +21,8 @@ const kinds = [
   { title: 'Writes per second', format: number, values: sample => [['writes', sample.writesPerSecond ?? 0]] },
   { title: 'Write latency', format: duration, values: ({ writeLatencyMs }) => writeLatencyMs ? [['mean', writeLatencyMs]] : [] },
   { title: 'CPU', format: percent => `${number(percent)}%`, values: sample => [['of one core', 100 * (sample.cpuCores ?? 0)]] },
-  { title: 'Memory', format: mebibytes => size(mebibytes * 2 ** 20), values: sample => [['resident', Number(sample.memoryBytes) / 2 ** 20]] },
+  { title: 'Memory', format: mebibytes => size(mebibytes * 2 ** 20),
+    values: sample => [['resident', Number(sample.memoryBytes) / 2 ** 20]] },
 ]
 
 /**
@@ -41,25 +42,25 @@ function graph({ title, format, values }) {
   const legend = element('ul', { class: 'legend' })
   const plot = svg('svg', {
     viewBox: '0 0 100 100', preserveAspectRatio: 'none', role: 'img', tabindex: 0,
-    onpointermove: event => point(points.findLastIndex(({ x }) => x <= 100 * event.offsetX / plot.clientWidth + 1)),
-    onkeydown: ({ key }) => point((pointed ?? points.length - 1) + ({ ArrowLeft: -1, ArrowRight: 1 }[key] ?? 0)),
-    onpointerleave: () => point(),
-    onblur: () => point(),
+    onpointermove: event => moveCursor(points.findLastIndex(({ x }) => x <= 100 * event.offsetX / plot.clientWidth + 1)),
+    onkeydown: ({ key }) => moveCursor((cursorIndex ?? points.length - 1) + ({ ArrowLeft: -1, ArrowRight: 1 }[key] ?? 0)),
+    onpointerleave: () => moveCursor(),
+    onblur: () => moveCursor(),
   }, svg('path', { class: 'grid', d: 'M0 0H100M0 50H100M0 100H100' }), lines, cursor)
   /** @type {{ time: number, x: number, byName: Map<string, number> }[]} */ let points = []
   /** @type {string[]} */ let names = []
-  /** @type {number} */ let pointed
+  /** @type {number} */ let cursorIndex
 
   /**
    * Shows the values of one sample; by default, of the latest.
    * @param {number} [index]
    */
-  function point(index) {
+  function moveCursor(index) {
     const chosen = points[index]
     const { byName } = chosen ?? points.at(-1) ?? {}
-    pointed = chosen && index
+    cursorIndex = chosen && index
     cursor.setAttribute('d', chosen ? `M${chosen.x} 0V100` : '')
-    write(when, chosen ? clock(chosen.time, 'medium') : '')
+    setText(when, chosen ? formatTime(chosen.time, 'medium') : '')
     legend.replaceChildren(...names.map((name, at) => element('li', { class: `series-${at % colors}` },
       element('strong', {}, byName.has(name) ? format(byName.get(name)) : '–'), ` ${name}`)))
     if (!names.length) legend.append(element('li', {}, 'No data yet'))
@@ -78,20 +79,20 @@ function graph({ title, format, values }) {
     const highestFirst = points.flatMap(({ byName }) => [...byName]).sort((a, b) => b[1] - a[1])
     names = [...new Set(highestFirst.map(([name]) => name))].slice(0, colors).sort()
     const peak = Math.max(0, ...points.flatMap(({ byName }) => [...byName.values()]))
-    const most = ceiling(peak || 1)
+    const axisMax = ceiling(peak || 1)
     /** @param {string} name */
     const path = name => points.map(({ x, byName }, at) => {
       if (!byName.has(name)) return ''
-      const y = 100 - 100 * byName.get(name) / most
+      const y = 100 - 100 * byName.get(name) / axisMax
       // A line starts with a short dash, so that a single point is visible, too.
       return points[at - 1]?.byName.has(name) ? `L${x} ${y}` : `M${x - 1} ${y}h1`
     }).join('')
     lines.replaceChildren(...names.map((name, at) => svg('path', { class: `line series-${at % colors}`, d: path(name) })))
     plot.setAttribute('aria-label', `${title}: ${names.length ? `peak ${format(peak)}` : 'no data'}`)
-    write(top, names.length ? format(most) : '')
-    write(start, clock(first, 'short'))
-    write(end, clock(last, 'short'))
-    point(pointed)
+    setText(top, names.length ? format(axisMax) : '')
+    setText(start, formatTime(first, 'short'))
+    setText(end, formatTime(last, 'short'))
+    moveCursor(cursorIndex)
   }
 
   show([])
@@ -109,7 +110,7 @@ export function graphs() {
     if (performance.now() < due) return
     const { samples = [] } = await call('regatta.v1ext.Site/RecentMetrics', {}, signal)
     due = performance.now() + sampleInterval / 2
-    all.forEach(one => one.show(samples))
+    all.forEach(chart => chart.show(samples))
   }
-  return { node: element('div', { class: 'graphs' }, ...all.map(one => one.node)), refresh }
+  return { node: element('div', { class: 'graphs' }, ...all.map(chart => chart.node)), refresh }
 }

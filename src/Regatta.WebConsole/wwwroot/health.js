@@ -3,10 +3,10 @@
 import { call } from './api.js'
 
 /** @param {Pick<Site, 'findings'>} site @param {...v1ext.HealthFinding.Kind} kinds */
-export const has = (site, ...kinds) => site.findings.some(one => kinds.includes(one.kind))
+export const hasFinding = (site, ...kinds) => site.findings.some(finding => kinds.includes(finding.kind))
 
 /** @param {v1ext.HealthFinding} finding */
-export const sentence = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
+export const formatFinding = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
 
 /**
  * This site comes first. A node without details has `missing`, which says why.
@@ -17,8 +17,8 @@ export async function checkHealth(signal) {
   return {
     sites: sites.map(site => ({ ...site, findings: site.findings ?? [] })),
     nodes: nodes.map(node => {
-      const hasAnswered = checkedNodes.includes(node.nodeId)
-      return { ...node, hasAnswered, missing: !node.details && (hasAnswered ? 'hidden' : 'unknown') }
+      const hasResponded = checkedNodes.includes(node.nodeId)
+      return { ...node, hasResponded, missing: !node.details && (hasResponded ? 'hidden' : 'unknown') }
     }),
     tables,
   }

@@ -1,9 +1,9 @@
 // The panes for one key: an existing key with its value and history, and a new key.
 
-import { decode, encode, shown } from './bytes.js'
+import { decode, encode, printable } from './bytes.js'
 import { keyHistory } from './history.js'
-import { button, element, notice, write } from './page.js'
-import { leasedKey, review } from './review.js'
+import { button, element, notice, setText } from './page.js'
+import { leasedKeyMessage, review } from './review.js'
 import { rollout } from './rollout.js'
 import { linkTo } from './routes.js'
 import { draftOf } from './staging.js'
@@ -29,13 +29,14 @@ export async function keyPane(table, key, isReleased) {
   const field = await valueField(() => key, () => setDirty(true))
   const history = keyHistory(table, key, !isReleased && revert)
   const sites = rollout(table)
-  const facts = element('p', { class: 'soft' })
-  const caution = notice('late')
+  const metadata = element('p', { class: 'soft' })
+  const warningNotice = notice('late')
   const remove = button('Delete', () => change({ verb: 'Delete', base: latest, value: null }), 'bad')
   const action = isReleased ? element('a', { class: 'button', href: linkTo(draftOf(table.name), 'key', key) }, 'Edit in the draft') : remove
   const discard = button('Discard changes', () => edit(latest))
   const save = saveButton(() => change({ verb: 'Save', base, value: field.bytes(), warning: field.problem() }))
-  const value = element('div', {}, sites.node, caution.node, field.node, element('div', { class: 'bar end', hidden: isReleased }, discard, save))
+  const value = element('div', {}, sites.node, warningNotice.node, field.node,
+    element('div', { class: 'bar end', hidden: isReleased }, discard, save))
   const tabs = [button('Value', () => select(0)), button('History', () => select(1))]
   const body = element('div', { hidden: true }, element('div', { class: 'tabs' }, ...tabs), value, history.node)
 
@@ -63,8 +64,8 @@ export async function keyPane(table, key, isReleased) {
     base = latest = record
     field.show(record?.value ?? '', isReleased || !!record?.lease)
     setDirty(false)
-    caution.show(record?.lease && leasedKey)
-    write(facts, isReleased && !record ? 'This key does not exist.' : describe(record))
+    warningNotice.show(record?.lease && leasedKeyMessage)
+    setText(metadata, isReleased && !record ? 'This key does not exist.' : describe(record))
     remove.hidden = sites.node.hidden = !record
     body.hidden = false
   }
@@ -92,7 +93,7 @@ export async function keyPane(table, key, isReleased) {
     // If a save has finished during the read, its record is the newer one.
     if (record !== known && latest === known) {
       latest = record
-      if (isDirty) caution.show(`This key was ${record ? 'changed' : 'deleted'} while you were editing it.`)
+      if (isDirty) warningNotice.show(`This key was ${record ? 'changed' : 'deleted'} while you were editing it.`)
       else edit(record)
     }
     if (value.hidden) await history.refresh(signal)
@@ -102,7 +103,8 @@ export async function keyPane(table, key, isReleased) {
   remove.hidden = true
   select(0)
   return {
-    content: [element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, shown(key)), facts), action), body],
+    content: [
+      element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, printable(key)), metadata), action), body],
     refresh,
     isDirty: () => isDirty,
     close: () => [field, history].forEach(part => part.close()),

@@ -1,6 +1,6 @@
 // A table's page: the list of keys, and next to it the pane that the address selects.
 
-import { folderOf, shown } from './bytes.js'
+import { folderOf, printable } from './bytes.js'
 import { folderPane } from './folder.js'
 import { keyPane, newKeyPane } from './key.js'
 import { listing } from './listing.js'
@@ -14,7 +14,7 @@ import { allTables } from './tables.js'
 function breadcrumbs(table, folder) {
   let path = ''
   return [element('a', { href: linkTo(table) }, table), ...(folder.match(/[^/]*\//g) ?? []).map(part =>
-    element('a', { href: linkTo(table, 'folder', path += part) }, shown(part.slice(0, -1) || part)))]
+    element('a', { href: linkTo(table, 'folder', path += part) }, printable(part.slice(0, -1) || part)))]
 }
 
 /** @param {string} name @returns {Page} */
@@ -27,14 +27,15 @@ export function keys(name) {
   const details = element('section', { class: 'card pane', 'aria-label': 'Details' })
   const browser = element('div', { class: 'browser' }, entries.node, details)
   const staging = element('p', { class: 'notice soft', hidden: true },
-    name === draftOf(name) ? 'This is a draft. Readers see your changes once they are released. ' : 'This table changes only through releases. ',
+    name === draftOf(name) ? 'This is a draft. Readers see your changes once they are released. '
+      : 'This table changes only through releases. ',
     element('a', { href: linkToReleases(tableOf(name)) }, 'View releases'))
   /** @type {Promise<Pane>} */ let opening
   /** @type {Pane} */ let pane
 
   // The table that takes the edits. If the user cannot list tables, the error of a refused save names the draft.
   const editing = allTables(AbortSignal.timeout(3000)).catch(/** @returns {[]} */ () => []).then(tables => {
-    staging.hidden = !isStaged(name, new Set(tables.map(one => one.name)))
+    staging.hidden = !isStaged(name, new Set(tables.map(row => row.name)))
     return staging.hidden ? table : openTable(draftOf(name))
   })
 

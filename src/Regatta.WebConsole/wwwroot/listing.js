@@ -1,14 +1,14 @@
 // The list of a folder's keys and subfolders, or of the keys below it that match a search.
 
-import { encode, endOf, shown } from './bytes.js'
-import { button, element, icon, list, searchBox, write } from './page.js'
+import { encode, prefixEnd, printable } from './bytes.js'
+import { button, element, icon, list, searchBox, setText } from './page.js'
 import { linkTo } from './routes.js'
 import { count } from './text.js'
 
 /** @typedef {{ view: 'folder' | 'key', path: Bytes }} Entry */
 
-const pageEntries = 200
-const mostRequests = 50
+const pageSize = 200
+const maxRequests = 50
 
 /**
  * Reads one page of entries. It skips over the content of subfolders, so their size does not matter.
@@ -21,15 +21,15 @@ const mostRequests = 50
  */
 async function scan(table, folder, query, from, signal) {
   /** @type {Entry[]} */ const entries = []
-  for (let request = 0; request < mostRequests; request++) {
-    const { keys, more } = await table.keys(folder, from, query ? 2000 : pageEntries, signal)
+  for (let request = 0; request < maxRequests; request++) {
+    const { keys, more } = await table.keys(folder, from, query ? 2000 : pageSize, signal)
     for (const key of keys) {
       if (key < from) continue
-      if (entries.length === pageEntries) return { entries, next: key }
+      if (entries.length === pageSize) return { entries, next: key }
       const subfolder = query ? '' : key.slice(0, key.indexOf('/', folder.length) + 1)
-      if (shown(key).toLowerCase().includes(query)) entries.push({ view: subfolder ? 'folder' : 'key', path: subfolder || key })
+      if (printable(key).toLowerCase().includes(query)) entries.push({ view: subfolder ? 'folder' : 'key', path: subfolder || key })
       // Not key + '\0', which may exceed the limit on the length of keys.
-      from = subfolder ? endOf(subfolder) : key
+      from = subfolder ? prefixEnd(subfolder) : key
     }
     if (!more) return { entries }
     // The next request returns this key again.
@@ -51,14 +51,14 @@ export function listing(table) {
   /** @type {AbortController} */ let loading
   /** @type {Int64 | 0} */ let revision
   let isFirstPage = true
-  let isRefused = false
+  let isDenied = false
 
   /** @param {Entry} entry */
   function row({ view, path }) {
     const name = element('span')
     const link = element('a', { href: linkTo(table.name, view, path) }, icon(view), name)
     const update = () => {
-      write(name, shown(path.slice(folder.length) || path))
+      setText(name, printable(path.slice(folder.length) || path))
       link.setAttribute('aria-current', String(view === 'key' && path === selected))
     }
     return { node: element('li', {}, link), update }
@@ -79,7 +79,7 @@ export function listing(table) {
       const page = await scan(table, folder, query, from ?? folder, signal)
       entries = isFirstPage ? page.entries : [...entries, ...page.entries]
       next = page.next
-      write(summary, (query ? count(entries.length, 'match', 'matches') : count(entries.length, 'item')) + (next ? ' so far' : ''))
+      setText(summary, (query ? count(entries.length, 'match', 'matches') : count(entries.length, 'item')) + (next ? ' so far' : ''))
     } catch (error) {
       if (!signal.aborted) fail(error)
     }
@@ -90,8 +90,8 @@ export function listing(table) {
   function fail(error) {
     entries = []
     next = revision = undefined
-    isRefused = error.code === 'permission_denied'
-    write(summary, isRefused
+    isDenied = error.code === 'permission_denied'
+    setText(summary, isDenied
       ? 'You may not list this folder. To open one that you may read, type its path, such as team-a/, and press Enter.'
       : error.message)
     show()
@@ -134,7 +134,7 @@ export function listing(table) {
         search.input.value = ''
         next = revision = undefined
         isFirstPage = true
-        isRefused = false
+        isDenied = false
       }
       show()
     },
@@ -145,7 +145,7 @@ export function listing(table) {
      */
     async refresh(signal) {
       // Each refused call is a line in the audit log.
-      if (search.input.value || !isFirstPage || isRefused) return
+      if (search.input.value || !isFirstPage || isDenied) return
       try {
         const { revision: now = 0 } = await table.keys(folder, folder, 1, signal)
         if (now === revision || !isFirstPage) return

@@ -1,29 +1,30 @@
 // The log of a table: its revisions, newest first.
 
-import { encode, shown } from './bytes.js'
-import { button, element, notice, searchBox, table, write } from './page.js'
+import { encode, printable } from './bytes.js'
+import { button, element, notice, searchBox, setText, table } from './page.js'
 import { linkTo, linkToLog } from './routes.js'
 import { openTable } from './store.js'
 import { count, exactTime } from './text.js'
 
 const pageSize = 50
-const keysInSight = 3
+const visibleKeys = 3
 
 /** @param {string} name @param {v1ext.TableLogEntry} entry */
 function changedKeys(name, { keys = [], changes: total }) {
   const changes = Number(total ?? 0)
   /** @param {v1ext.ChangedKey} change @returns {Content} */
-  const line = ({ key, isDeleted }) => element('div', { class: 'changed' }, element('a', { class: 'mono', href: linkTo(name, 'key', atob(key)) }, shown(atob(key))),
+  const line = ({ key, isDeleted }) => element('div', { class: 'changed' },
+    element('a', { class: 'mono', href: linkTo(name, 'key', atob(key)) }, printable(atob(key))),
     isDeleted ? element('span', { class: 'bad' }, ' deleted') : '')
   const lines = keys.map(line)
   if (changes > keys.length) lines.push(`${count(changes - keys.length, 'change')} not listed. Enter a longer prefix to see more.`)
-  const rest = lines.splice(keysInSight)
+  const rest = lines.splice(visibleKeys)
   return element('div', { class: 'small soft' }, ...keys.length ? lines : ['none'],
-    rest.length ? element('details', {}, element('summary', {}, count(changes - keysInSight, 'more change')), ...rest) : '')
+    rest.length ? element('details', {}, element('summary', {}, count(changes - visibleKeys, 'more change')), ...rest) : '')
 }
 
 /** @param {v1ext.TableLogResponse} page @param {boolean} isEmpty */
-function ending({ nextBefore, compactedBefore }, isEmpty) {
+function footerText({ nextBefore, compactedBefore }, isEmpty) {
   if (nextBefore) return `Searched back to revision ${nextBefore}.`
   if (compactedBefore) return `The log ends here: this node's changelog has no revisions before ${compactedBefore}.`
   return isEmpty ? 'No changes.' : 'There are no older changes.'
@@ -31,7 +32,7 @@ function ending({ nextBefore, compactedBefore }, isEmpty) {
 
 /** @param {string} name @returns {Page} */
 export function log(name) {
-  const more = element('p', { class: 'soft' })
+  const subtitle = element('p', { class: 'soft' })
   const problem = notice('bad')
   const search = searchBox('Key prefix', undefined, () => location.assign(linkToLog(name, encode(search.input.value))))
   const rows = table('Log', [['Revision', 'tight'], ['Time', 'tight'], ['Author'], ['Message'], ['Keys']], 'stacked')
@@ -40,29 +41,30 @@ export function log(name) {
   /** @type {{ prefix: Bytes, entries: v1ext.TableLogEntry[], before?: Int64, isDone?: boolean }} */ let query
 
   /** @param {v1ext.TableLogEntry & { list?: Node }} entry */
-  const row = entry => [entry.revision, exactTime(entry.timeMs), entry.author ?? '–', entry.message ?? '–', entry.list ??= changedKeys(name, entry)]
+  const row = entry =>
+    [entry.revision, exactTime(entry.timeMs), entry.author ?? '–', entry.message ?? '–', entry.list ??= changedKeys(name, entry)]
 
   /** @param {Route} route */
   function navigate({ path }) {
     query = { prefix: path, entries: [] }
-    search.input.value = shown(path)
-    rows.whole.hidden = older.hidden = true
+    search.input.value = printable(path)
+    rows.node.hidden = older.hidden = true
     problem.show()
-    write(end, '')
+    setText(end, '')
   }
 
   /** @param {AbortSignal} signal */
   async function load(signal) {
-    const asked = query
-    const page = await openTable(name).log(asked.prefix, asked.before, pageSize, signal)
-    if (query !== asked) return
-    query = { ...asked, isDone: true, before: page.nextBefore, entries: [...asked.entries, ...page.entries ?? []] }
-    if (!asked.before) write(more, `The revisions that had reached this site by ${exactTime(Date.now())}.`)
+    const requested = query
+    const page = await openTable(name).log(requested.prefix, requested.before, pageSize, signal)
+    if (query !== requested) return
+    query = { ...requested, isDone: true, before: page.nextBefore, entries: [...requested.entries, ...page.entries ?? []] }
+    if (!requested.before) setText(subtitle, `The revisions that had reached this site by ${exactTime(Date.now())}.`)
     rows.show(query.entries, entry => entry, row)
-    rows.whole.hidden = !query.entries.length
+    rows.node.hidden = !query.entries.length
     older.hidden = !page.nextBefore
     problem.show()
-    write(end, ending(page, !query.entries.length))
+    setText(end, footerText(page, !query.entries.length))
   }
 
   // Asks only once, so that rows do not move while they are being read.
@@ -78,8 +80,9 @@ export function log(name) {
 
   return {
     content: [
-      element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Log of ', element('a', { href: linkTo(name) }, name)), more), search.node),
-      problem.node, rows.whole, element('div', { class: 'bar below' }, older, end)],
+      element('div', { class: 'title bar' },
+        element('div', {}, element('h1', {}, 'Log of ', element('a', { href: linkTo(name) }, name)), subtitle), search.node),
+      problem.node, rows.node, element('div', { class: 'bar below' }, older, end)],
     navigate,
     refresh,
     interval: 3000,

@@ -1,19 +1,19 @@
 // The nodes of this site: whether they answer, their version, disk and uptime, and what they lead.
 
 import { call } from './api.js'
-import { checkHealth, hiddenDetails, sentence } from './health.js'
-import { badge, element, notice, table, twoLines, write } from './page.js'
+import { checkHealth, formatFinding, hiddenDetails } from './health.js'
+import { badge, element, notice, setText, table, twoLines } from './page.js'
 import { count, duration, size } from './text.js'
 
 /** @type {Partial<Record<v1ext.SiteNode.State, string>>} */
-const changes = { JOINING: 'Joining', LEAVING: 'Leaving' }
+const stateLabels = { JOINING: 'Joining', LEAVING: 'Leaving' }
 /** @type {v1ext.HealthFinding.Kind[]} */
-const ofNodes = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE', 'CLOCK_SKEW']
+const nodeFindingKinds = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE', 'CLOCK_SKEW']
 
 /** @param {NodeHealth} node */
-function status({ hasAnswered, isConnected, state }) {
-  if (hasAnswered) return changes[state] ? badge('late', changes[state]) : badge('good', 'Up')
-  return twoLines(isConnected ? badge('late', 'No answer') : badge('bad', 'Unreachable'), changes[state])
+function status({ hasResponded, isConnected, state }) {
+  if (hasResponded) return stateLabels[state] ? badge('late', stateLabels[state]) : badge('good', 'Up')
+  return twoLines(isConnected ? badge('late', 'No answer') : badge('bad', 'Unreachable'), stateLabels[state])
 }
 
 /** @param {v1ext.NodeDetails} details */
@@ -39,23 +39,23 @@ export function nodes() {
   const refresh = async signal => {
     const [{ sites: [site], nodes: all, tables }, { members = [] }] =
       await Promise.all([checkHealth(signal), call('regatta.v1.Cluster/MemberList', {}, signal)])
-    const up = all.filter(node => node.hasAnswered).length
-    write(headline, `${up} of ${count(all.length, 'node')} ${up === 1 ? 'is' : 'are'} up`)
-    problems.show(site.findings.filter(one => ofNodes.includes(one.kind)).map(sentence).join(' '))
+    const up = all.filter(node => node.hasResponded).length
+    setText(headline, `${up} of ${count(all.length, 'node')} ${up === 1 ? 'is' : 'are'} up`)
+    problems.show(site.findings.filter(finding => nodeFindingKinds.includes(finding.kind)).map(formatFinding).join(' '))
     mixed.show(new Set(all.map(node => node.details?.version).filter(Boolean)).size > 1 && 'The nodes run different versions.')
     hidden.show(hiddenDetails(all))
     rows.show(all, node => node.nodeId, node => {
       const { nodeId, details, missing, address } = node
-      const member = members.find(one => one.id === nodeId)
+      const member = members.find(peer => peer.id === nodeId)
       return [twoLines(`Node ${nodeId}`, member?.name), status(node),
         missing || version(details), missing || duration(Number(details.uptimeMs ?? 0)), missing || disk(details),
-        node.hasAnswered ? count(tables.filter(one => one.leader === nodeId).length, 'table') : missing,
+        node.hasResponded ? count(tables.filter(health => health.leader === nodeId).length, 'table') : missing,
         twoLines(member?.clientURLs?.join(' ') ?? '', address && `peers: ${address}`)]
     })
   }
   return {
     content: [headline, element('p', { class: 'soft' }, 'The nodes of this site, as seen by the one that serves this page.'),
-      problems.node, mixed.node, hidden.node, rows.whole],
+      problems.node, mixed.node, hidden.node, rows.node],
     refresh,
     interval: 2000,
   }

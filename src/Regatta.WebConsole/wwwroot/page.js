@@ -11,18 +11,18 @@ export const svg = (name, ...content) => fill(document.createElementNS('http://w
 
 /**
  * @template {Element} T
- * @param {T} made
+ * @param {T} created
  * @param {Record<string, any>} properties
  * @param {...Content} children
  */
-function fill(made, properties = {}, ...children) {
+function fill(created, properties = {}, ...children) {
   for (const [key, value] of Object.entries(properties)) {
-    if (key.startsWith('on')) made.addEventListener(key.slice(2), value)
-    else if (value === true) made.setAttribute(key, '')
-    else if (value !== false && value !== undefined) made.setAttribute(key, value)
+    if (key.startsWith('on')) created.addEventListener(key.slice(2), value)
+    else if (value === true) created.setAttribute(key, '')
+    else if (value !== false && value !== undefined) created.setAttribute(key, value)
   }
-  made.append(...children)
-  return made
+  created.append(...children)
+  return created
 }
 
 /** @param {string} text @param {() => void} onclick @param {string} [kind] */
@@ -40,7 +40,8 @@ export const twoLines = (first, second) => element('div', {}, first, element('di
 const icons = { folder: 'M1.5 3h4.5l1.5 2h7v8h-13z', key: 'M3.5 1.5h6l3 3v10h-9zM6 8h4M6 11h4' }
 
 /** @param {keyof typeof icons} name */
-export const icon = name => svg('svg', { class: `icon ${name}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, svg('path', { d: icons[name] }))
+export const icon = name =>
+  svg('svg', { class: `icon ${name}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, svg('path', { d: icons[name] }))
 
 /**
  * A message that is hidden while it has no text.
@@ -49,7 +50,7 @@ export const icon = name => svg('svg', { class: `icon ${name}`, viewBox: '0 0 16
  */
 export function notice(kind) {
   const node = element('p', { class: `notice ${kind}`, role: 'alert' })
-  return { node, show: text => writeMessage(node, text || '') }
+  return { node, show: text => setMessage(node, text || '') }
 }
 
 /** @param {Attributes} properties @param {(() => void) | undefined} onSubmit @param {...Content} children */
@@ -94,18 +95,19 @@ export function modal(title, onSubmit, ...children) {
  * @param {Node} target
  * @param {string | number} text
  */
-export function write(target, text) {
+export function setText(target, text) {
   if (target.textContent !== `${text}`) target.textContent = `${text ?? ''}`
 }
 
 /**
- * Like `write`, for a message from the server, which puts commands in backticks.
+ * Like `setText`, for a message from the server, which puts commands in backticks.
  * @param {Element} target
  * @param {string} text
  */
-export function writeMessage(target, text) {
+export function setMessage(target, text) {
   const parts = text.split(/`([^`]+)`/)
-  if (target.textContent !== parts.join('')) target.replaceChildren(...parts.map((part, index) => index % 2 ? element('code', {}, part) : part))
+  if (target.textContent !== parts.join(''))
+    target.replaceChildren(...parts.map((part, index) => index % 2 ? element('code', {}, part) : part))
 }
 
 /** @template T @typedef {{ node: Element, update: (item: T) => void }} ListItem */
@@ -116,9 +118,9 @@ export function writeMessage(target, text) {
  * @param {Element & { shown?: Map<unknown, ListItem<T>> }} parent
  * @param {T[]} items
  * @param {(item: T) => unknown} keyOf
- * @param {(item: NoInfer<T>) => ListItem<NoInfer<T>>} make Makes the element of an item, and returns it with a function that shows an item in it.
+ * @param {(item: NoInfer<T>) => ListItem<NoInfer<T>>} createItem Called once for each key.
  */
-export function list(parent, items, keyOf, make) {
+export function list(parent, items, keyOf, createItem) {
   parent.shown ??= new Map()
   const known = parent.shown
   const keys = new Set(items.map(keyOf))
@@ -130,7 +132,7 @@ export function list(parent, items, keyOf, make) {
   }
   items.forEach((item, index) => {
     const key = keyOf(item)
-    if (!known.has(key)) known.set(key, make(item))
+    if (!known.has(key)) known.set(key, createItem(item))
     const { node, update } = known.get(key)
     update(item)
     if (parent.children[index] !== node) parent.insertBefore(node, parent.children[index] ?? null)
@@ -141,12 +143,13 @@ export function list(parent, items, keyOf, make) {
  * A table with a heading for each column: its text, and whether it has numbers, and whether small screens leave it out.
  * @param {string} caption
  * @param {[string, string?][]} columns
- * @param {string} look With 'stacked', small screens show the cells of a row one below the other.
+ * @param {string} layout With 'stacked', small screens show the cells of a row one below the other.
  */
-export function table(caption, columns, look = '') {
+export function table(caption, columns, layout = '') {
   const body = element('tbody')
   const head = columns.map(([text, kind = '']) => element('th', { scope: 'col', class: kind }, text))
-  const whole = element('div', { class: `card scroll ${look}`, tabindex: 0, role: 'region', 'aria-label': caption }, element('table', {}, element('thead', {}, element('tr', {}, ...head)), body))
+  const node = element('div', { class: `card scroll ${layout}`, tabindex: 0, role: 'region', 'aria-label': caption },
+    element('table', {}, element('thead', {}, element('tr', {}, ...head)), body))
   /**
    * @template T
    * @param {T[]} items
@@ -154,14 +157,14 @@ export function table(caption, columns, look = '') {
    * @param {(item: NoInfer<T>) => Cell[]} cells The cells of an item; the first one names it.
    */
   const show = (items, keyOf, cells) => list(body, items, keyOf, item => {
-    const made = cells(item).map((_, index) => element(index === 0 ? 'th' : 'td',
+    const created = cells(item).map((_, index) => element(index === 0 ? 'th' : 'td',
       { class: columns[index][1] ?? '', 'data-label': columns[index][0], ...(index === 0 && { scope: 'row' }) }))
     /** @param {T} next */
     const update = next => cells(next).forEach((content, index) => {
-      if (!(content instanceof Node)) write(made[index], content)
-      else if (!content.isEqualNode(made[index].firstChild)) made[index].replaceChildren(content)
+      if (!(content instanceof Node)) setText(created[index], content)
+      else if (!content.isEqualNode(created[index].firstChild)) created[index].replaceChildren(content)
     })
-    return { node: element('tr', {}, ...made), update }
+    return { node: element('tr', {}, ...created), update }
   })
-  return { whole, show }
+  return { node, show }
 }

@@ -1,11 +1,11 @@
 // Every write goes through this dialog: it shows the difference, asks for a message, and saves by compare.
 
-import { decode, editable, shown } from './bytes.js'
+import { decode, editable, printable } from './bytes.js'
 import { button, element, modal, notice } from './page.js'
-import { noteSave } from './rollout.js'
+import { recordSave } from './rollout.js'
 import { size } from './text.js'
 
-export const leasedKey = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
+export const leasedKeyMessage = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
 
 // 340 characters are at most 1,020 bytes; the limit is 1,024.
 /** @param {string} placeholder @param {string} [value] */
@@ -17,7 +17,7 @@ export const messageInput = (placeholder, value) => element('input', { value, ma
  * @param {Bytes} [after]
  * @returns {Promise<DiffView>}
  */
-export async function difference(before, after) {
+export async function diffView(before, after) {
   const [old, next] = [before, after].map(value => editable(value ?? ''))
   if (!old || !next) {
     /** @param {Bytes} [value] */
@@ -35,10 +35,10 @@ export async function difference(before, after) {
  * @returns The key's new record, null if it was deleted, or undefined if the user has cancelled.
  */
 export async function review(table, { verb, key, base, value, revision, warning, message = '' }) {
-  const caution = notice('late')
+  const warningNotice = notice('late')
   const problem = notice('bad')
   const area = element('div')
-  const lease = element('p', { class: 'notice late' }, leasedKey)
+  const lease = element('p', { class: 'notice late' }, leasedKeyMessage)
   const text = messageInput('Why are you making this change?', message)
   const cancel = button('Cancel', () => dialog.close())
   const submit = element('button', { class: value === null ? 'danger' : 'primary' }, warning ? `${verb} anyway` : verb)
@@ -47,7 +47,7 @@ export async function review(table, { verb, key, base, value, revision, warning,
 
   async function compare() {
     view?.close()
-    view = await difference(base?.value, value)
+    view = await diffView(base?.value, value)
     area.replaceChildren(view.node)
     lease.hidden = !base?.lease || value === null || !!revision
     submit.disabled = !lease.hidden
@@ -56,12 +56,13 @@ export async function review(table, { verb, key, base, value, revision, warning,
   async function save() {
     submit.disabled = cancel.disabled = true
     try {
-      const why = text.value.trim()
-      const { succeeded, record } = await (revision ? table.revert(key, base, revision, why) : table.swap(key, base, value, why))
+      const trimmedMessage = text.value.trim()
+      const { succeeded, record } =
+        await (revision ? table.revert(key, base, revision, trimmedMessage) : table.swap(key, base, value, trimmedMessage))
       // The value may be there already, from an earlier attempt whose reply was lost.
       if (succeeded || (record?.value ?? null) === value) {
         saved = record
-        if (record) noteSave(table, record.modRevision)
+        if (record) recordSave(table, record.modRevision)
         return dialog.close()
       }
       const conflict = !record ? 'was deleted in the meantime' : base ? `was changed in revision ${record.modRevision}` : 'already exists'
@@ -79,9 +80,9 @@ export async function review(table, { verb, key, base, value, revision, warning,
     cancel.focus()
   }
 
-  caution.show(warning)
+  warningNotice.show(warning)
   await compare()
-  const dialog = modal(`${verb} ${shown(key)}`, save, caution.node, problem.node, area, lease,
+  const dialog = modal(`${verb} ${printable(key)}`, save, warningNotice.node, problem.node, area, lease,
     element('label', {}, 'Message (optional)', text), element('div', { class: 'bar end' }, cancel, submit))
   dialog.addEventListener('cancel', event => cancel.disabled && event.preventDefault())
   await new Promise(resolve => dialog.addEventListener('close', resolve))

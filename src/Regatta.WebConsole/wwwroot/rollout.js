@@ -1,12 +1,12 @@
 // Which sites have this revision?
 
 import { call } from './api.js'
-import { element, list, write } from './page.js'
+import { element, list, setText } from './page.js'
 import { count } from './text.js'
 
 /** @type {Partial<Record<v1ext.RevisionAtSite.Presence, [Color, string]>>} */
-const looks = { PRESENT: ['good', 'has it'], ABSENT: ['late', 'pending'], UNKNOWN: ['soft', 'unknown'] }
-const mostChips = 12
+const styles = { PRESENT: ['good', 'has it'], ABSENT: ['late', 'pending'], UNKNOWN: ['soft', 'unknown'] }
+const maxChips = 12
 
 /** @type {{ table: string, revision: Int64, leaderId: Promise<string | void> }} */ let lastSave
 
@@ -15,7 +15,7 @@ const mostChips = 12
  * @param {TableClient} table
  * @param {Int64} revision
  */
-export function noteSave(table, revision) {
+export function recordSave(table, revision) {
   const leaderId = call('regatta.v1ext.Site/Sites', {}).then(({ sites }) => sites.find(site => site.leads)?.id, () => {})
   lastSave = { table: table.name, revision, leaderId }
 }
@@ -24,9 +24,9 @@ function chip() {
   const node = element('li')
   /** @param {v1ext.RevisionAtSite} site */
   const update = ({ name, presence = 'UNKNOWN', reason }) => {
-    const [color, word] = looks[presence]
+    const [color, label] = styles[presence]
     node.className = `badge ${color}`
-    write(node, `${name}: ${word}${reason ? ` (${reason})` : ''}`)
+    setText(node, `${name}: ${label}${reason ? ` (${reason})` : ''}`)
   }
   return { node, update }
 }
@@ -35,13 +35,13 @@ function chip() {
 export function rollout(table) {
   const summary = element('span', { role: 'status' })
   const chips = element('ul', { class: 'bar' })
-  /** @type {string | 0} */ let wanted
+  /** @type {string | 0} */ let requestedRevision
 
   /** @param {string} text @param {v1ext.RevisionAtSite[]} sites */
   function show(text, sites = []) {
-    const shown = sites.length > mostChips ? sites.filter(site => site.presence !== 'PRESENT') : sites
-    write(summary, shown.length > mostChips ? `${text}. The first ${mostChips} of the others:` : text)
-    list(chips, shown.slice(0, mostChips), site => site.id, chip)
+    const shown = sites.length > maxChips ? sites.filter(site => site.presence !== 'PRESENT') : sites
+    setText(summary, shown.length > maxChips ? `${text}. The first ${maxChips} of the others:` : text)
+    list(chips, shown.slice(0, maxChips), site => site.id, chip)
   }
 
   /**
@@ -51,8 +51,8 @@ export function rollout(table) {
   async function refresh(revision, signal) {
     const save = lastSave?.table === table.name && lastSave.revision === revision ? lastSave : undefined
     const saved = save ? 'Saved. ' : ''
-    if (revision !== wanted) show(`${saved}Checking sites…`)
-    wanted = revision
+    if (revision !== requestedRevision) show(`${saved}Checking sites…`)
+    requestedRevision = revision
     try {
       const { sites: all, revision: found = 0 } = await table.sitesWith(revision, signal)
       const sites = all.filter(site => site.presence !== 'EXCLUDED')
@@ -60,9 +60,10 @@ export function rollout(table) {
       const leader = sites.find(site => site.id === leaderId)
       if (leader?.presence === 'ABSENT') Object.assign(leader, { presence: 'PRESENT', reason: '' })
       const present = sites.filter(site => site.presence === 'PRESENT').length
-      if (revision === wanted) show(`${saved}Revision ${found} is confirmed at ${present} of ${count(sites.length, 'site')}`, sites)
+      if (revision === requestedRevision)
+        show(`${saved}Revision ${found} is confirmed at ${present} of ${count(sites.length, 'site')}`, sites)
     } catch (error) {
-      if (revision === wanted) show(`${saved}Cannot check the sites: ${error.message}`)
+      if (revision === requestedRevision) show(`${saved}Cannot check the sites: ${error.message}`)
     }
   }
 

@@ -1,7 +1,7 @@
 // The console's addresses: #/, #/SECTION, #/releases/TABLE, #/log/TABLE/prefix/PATH, and #/tables/TABLE/VIEW/PATH,
 // where VIEW is folder, key or new.
 
-import { encode, hex, shown } from './bytes.js'
+import { encode, hex, printable } from './bytes.js'
 
 // Not encodeURIComponent: a key need not be UTF-8.
 /** @param {Bytes} bytes */
@@ -20,5 +20,5 @@ export const linkToLog = (table, prefix) => `#/log/${encodeURIComponent(table)}$
 
 export function currentRoute() {
   const [section, table = '', view, ...path] = location.hash.slice(2).split('/')
-  return { section, table: shown(unescaped(table)), view, path: unescaped(path.join('/')) }
+  return { section, table: printable(unescaped(table)), view, path: unescaped(path.join('/')) }
 }

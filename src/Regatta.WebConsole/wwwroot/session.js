@@ -18,11 +18,12 @@ const save = (name, value) => sessionStorage.setItem(keyOf(name), JSON.stringify
 
 const redirectUri = location.origin + location.pathname
 /** @param {ArrayBuffer | Uint8Array} bytes */
-const base64url = bytes => btoa(String.fromCharCode(...new Uint8Array(bytes))).replace(/[+/=]/g, sign => ({ '+': '-', '/': '_' })[sign] ?? '')
+const base64url = bytes =>
+  btoa(String.fromCharCode(...new Uint8Array(bytes))).replace(/[+/=]/g, sign => ({ '+': '-', '/': '_' })[sign] ?? '')
 const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)))
 /** @param {string} token @returns {{ iat: number, exp: number, nonce?: string }} */
 const claimsOf = token => JSON.parse(atob(token.split('.')[1].replaceAll('-', '+').replaceAll('_', '/')))
-const patience = 10_000
+const issuerTimeout = 10_000
 /** @type {Promise<void>} */ let renewing
 
 /**
@@ -70,39 +71,42 @@ export async function beginSignIn({ issuer, clientId, browser }) {
 
 /** Takes the issuer's answer from the address, if it has one, and returns to the page where the sign-in began. */
 export async function finishSignIn() {
-  const answer = Object.fromEntries(new URLSearchParams(location.search))
-  if (!answer.state) return
+  const response = Object.fromEntries(new URLSearchParams(location.search))
+  if (!response.state) return
   const { issuer, client, state, nonce, verifier, hash = '' } = load('attempt')
   save('attempt', {})
   history.replaceState(null, '', redirectUri + hash)
-  const foreign = new Error('This sign-in was not started in this tab. Try again.')
-  if (answer.state !== state || (answer.iss ?? issuer) !== issuer) throw foreign
-  if (answer.error) throw refusal(answer)
-  const session = await redeem(client, { grant_type: 'authorization_code', code: answer.code, redirect_uri: redirectUri, code_verifier: verifier })
-  if (claimsOf(session.token).nonce !== nonce) throw foreign
+  const wrongTabError = new Error('This sign-in was not started in this tab. Try again.')
+  if (response.state !== state || (response.iss ?? issuer) !== issuer) throw wrongTabError
+  if (response.error) throw signInError(response)
+  const session = await requestToken(client,
+    { grant_type: 'authorization_code', code: response.code, redirect_uri: redirectUri, code_verifier: verifier })
+  if (claimsOf(session.token).nonce !== nonce) throw wrongTabError
   save('session', session)
 }
 
 /** @param {Session} session */
 async function renew(session) {
   // After a failure the old token serves until it expires. Then the node asks for a new sign-in.
-  const next = await redeem(session.client, { grant_type: 'refresh_token', refresh_token: session.refreshToken })
-    .catch(() => ({ ...session, renewAt: Date.now() + patience }))
+  const next = await requestToken(session.client, { grant_type: 'refresh_token', refresh_token: session.refreshToken })
+    .catch(() => ({ ...session, renewAt: Date.now() + issuerTimeout }))
   if (load('session').token === session.token) save('session', next)
 }
 
 /** @param {Client} client @param {Record<string, string>} grant @returns {Promise<Session>} */
-async function redeem(client, grant) {
+async function requestToken(client, grant) {
   const body = new URLSearchParams({ client_id: client.id, ...(client.secret && { client_secret: client.secret }), ...grant })
-  const reply = await fetch(client.endpoint, { method: 'POST', body, signal: AbortSignal.timeout(patience) }).then(one => one.json()).catch(() => {
+  const signal = AbortSignal.timeout(issuerTimeout)
+  const reply = await fetch(client.endpoint, { method: 'POST', body, signal }).then(response => response.json()).catch(() => {
     throw new Error(`The identity provider did not answer, or does not allow requests from ${location.origin}.`)
   })
-  if (!reply.id_token) throw refusal(reply)
+  if (!reply.id_token) throw signInError(reply)
   const { iat, exp } = claimsOf(reply.id_token)
   const lifetime = (exp - iat) * 1000
   const refreshToken = reply.refresh_token ?? grant.refresh_token
   return { token: reply.id_token, client, refreshToken, renewAt: Date.now() + lifetime / 2, expiry: Date.now() + lifetime }
 }
 
-/** @param {{ error?: string, error_description?: string }} answer */
-const refusal = answer => new Error(`The identity provider refused the sign-in: ${answer.error_description ?? answer.error ?? 'no ID token'}`)
+/** @param {{ error?: string, error_description?: string }} response */
+const signInError = response =>
+  new Error(`The identity provider refused the sign-in: ${response.error_description ?? response.error ?? 'no ID token'}`)

@@ -2,19 +2,19 @@
 
 import { call } from './api.js'
 import { graphs } from './graphs.js'
-import { has, sentence } from './health.js'
-import { button, element, list, searchBox, write, writeMessage } from './page.js'
+import { formatFinding, hasFinding } from './health.js'
+import { button, element, list, searchBox, setMessage, setText } from './page.js'
 import { count, duration, size } from './text.js'
-import { arrange, link, pathFrom, tally } from './tree.js'
+import { countByHealth, inTreeOrder, linkRelays, pathFrom } from './tree.js'
 
 const pageSize = 12
 const overdueAfter = 5000
 
 /** How each verdict is shown. Problems come first, but not their consequences. */
-const looks = {
-  HEALTHY: { word: 'Healthy', color: 'good', weight: 0 },
-  UNKNOWN: { word: 'Unknown', color: 'late', weight: 1 },
-  UNHEALTHY: { word: 'Unhealthy', color: 'bad', weight: 4 },
+const styles = {
+  HEALTHY: { label: 'Healthy', color: 'good', weight: 0 },
+  UNKNOWN: { label: 'Unknown', color: 'late', weight: 1 },
+  UNHEALTHY: { label: 'Unhealthy', color: 'bad', weight: 4 },
 }
 
 /**
@@ -39,33 +39,33 @@ function lagOf(site) {
 function card() {
   const lag = element('span')
   const name = element('h2')
-  const word = element('span')
-  const facts = element('p', { class: 'soft small' })
-  const why = element('p')
+  const label = element('span')
+  const metadata = element('p', { class: 'soft small' })
+  const reasons = element('p')
   const late = element('ul')
   const summary = element('summary')
   const details = element('details', {}, summary, late)
   const node = element('li', {}, element('div', { class: 'wire' }, lag),
-    element('div', { class: 'card' }, element('div', { class: 'bar apart' }, name, word), facts, why, details))
+    element('div', { class: 'card' }, element('div', { class: 'bar apart' }, name, label), metadata, reasons, details))
   /** @param {SiteEntry} entry */
-  const update = ({ site, look, isOwn, relay, below }) => {
-    node.className = `site ${look.color}-site depth-${Math.min(pathFrom(relay).length, 3)}`
-    word.className = `badge ${look.color}`
-    write(name, site.name)
-    write(word, look.word)
-    writeMessage(why, site.findings.map(sentence).join(' '))
-    write(lag, lagOf(site))
-    const isCurrent = !has(site, 'SITE_SILENT', 'NO_REPORT')
-    write(facts, [
+  const update = ({ site, style, isLocal, relay, descendants }) => {
+    node.className = `site ${style.color}-site depth-${Math.min(pathFrom(relay).length, 3)}`
+    label.className = `badge ${style.color}`
+    setText(name, site.name)
+    setText(label, style.label)
+    setMessage(reasons, site.findings.map(formatFinding).join(' '))
+    setText(lag, lagOf(site))
+    const isCurrent = !hasFinding(site, 'SITE_SILENT', 'NO_REPORT')
+    setText(metadata, [
       site.ageMs !== undefined && (site.leads ? 'Leader site' : relay ? `Follows ${relay.site.name}` : 'Follower site'),
-      below.length && `relay for ${count(below.length, 'site')}: ${tally(below)}`,
+      descendants.length && `relay for ${count(descendants.length, 'site')}: ${countByHealth(descendants)}`,
       isCurrent && site.nodes && `${site.nodesConnected ?? 0} of ${count(site.nodes, 'node')} up`,
       isCurrent && site.lateTables && site.behindBytes && `${size(site.behindBytes)} behind`,
-      isOwn && 'you are here',
+      isLocal && 'you are here',
     ].filter(Boolean).join(' · '))
     const { listed, total } = lateTablesOf(site)
     details.hidden = !listed.length
-    write(summary, `${count(total, 'lagging table')}${total > listed.length ? ' (only the stalest are listed)' : ''}`)
+    setText(summary, `${count(total, 'lagging table')}${total > listed.length ? ' (only the stalest are listed)' : ''}`)
     list(late, listed, table => table.name, lateTable)
   }
   return { node, update }
@@ -74,7 +74,7 @@ function card() {
 function lateTable() {
   const node = element('li')
   /** @param {v1ext.FollowedTable} table */
-  const update = ({ name, revision = '0', following: { leaderRevision, stalenessMs } }) => write(node,
+  const update = ({ name, revision = '0', following: { leaderRevision, stalenessMs } }) => setText(node,
     `${name}: revision ${revision} of ${leaderRevision ?? 'unknown'}, `
     + `staleness ${stalenessMs === undefined ? 'unknown' : duration(Number(stalenessMs))}`)
   return { node, update }
@@ -84,16 +84,16 @@ function lateTable() {
 function summarize(verdict, all) {
   if (verdict === 'HEALTHY') return all.length === 1 ? 'The site is healthy' : `All ${all.length} sites are healthy`
   if (verdict !== 'UNHEALTHY') return 'No problem was found, but not everything could be checked'
-  const unwell = all.filter(one => one.site.verdict === 'UNHEALTHY')
-  if (unwell.length > 1) return `${unwell.length} of ${all.length} sites need attention`
-  return `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${unwell[0].site.name}`
+  const unhealthy = all.filter(entry => entry.site.verdict === 'UNHEALTHY')
+  if (unhealthy.length > 1) return `${unhealthy.length} of ${all.length} sites need attention`
+  return `${all.length > 1 ? `1 of ${all.length} sites` : 'The site'} needs attention: ${unhealthy[0].site.name}`
 }
 
 /**
  * This site and the relays come right after the problems.
  * @param {SiteEntry} entry
  */
-const weight = ({ look, isOwn, below }) => look.weight + (isOwn || below.length ? 2 : 0)
+const weight = ({ style, isLocal, descendants }) => style.weight + (isLocal || descendants.length ? 2 : 0)
 
 const byName = new Intl.Collator('en', { numeric: true }).compare
 
@@ -102,28 +102,28 @@ export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
   const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
     element('code', {}, 'regatta site promote --force --dry-run'), ' with the --context or --endpoints of this site.')
-  const more = element('p', { class: 'soft' })
+  const subtitle = element('p', { class: 'soft' })
   const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
   const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
   const lastHour = graphs()
   const search = searchBox('Filter by name, relay or state', () => showFollowers(pageSize))
   const rest = element('span', { role: 'status' })
-  const showMore = button('Show more', () => showFollowers(most + 4 * pageSize))
+  const showMore = button('Show more', () => showFollowers(maxVisible + 4 * pageSize))
   const footer = element('p', { class: 'bar rest', hidden: true }, rest, showMore)
   /** @type {SiteEntry[]} */ let others = []
-  let most = pageSize
+  let maxVisible = pageSize
   search.node.hidden = true
 
   /** @param {number} limit */
   function showFollowers(limit) {
-    most = limit
+    maxVisible = limit
     const text = search.input.value.trim().toLowerCase().replace(/\*$/, '')
-    const matching = others.filter(one =>
-      [one.look.word, ...pathFrom(one).map(({ site }) => site.name)].some(word => word.toLowerCase().includes(text)))
-    const shown = arrange(matching.slice(0, most))
-    const left = matching.filter(one => !shown.includes(one))
-    list(followers, shown, one => one.site.id, card)
-    write(rest, left.length ? `${count(left.length, 'more site')}: ${tally(left)}` : 'No follower site matches.')
+    const matching = others.filter(entry =>
+      [entry.style.label, ...pathFrom(entry).map(({ site }) => site.name)].some(label => label.toLowerCase().includes(text)))
+    const shown = inTreeOrder(matching.slice(0, maxVisible))
+    const left = matching.filter(entry => !shown.includes(entry))
+    list(followers, shown, entry => entry.site.id, card)
+    setText(rest, left.length ? `${count(left.length, 'more site')}: ${countByHealth(left)}` : 'No follower site matches.')
     search.node.hidden = others.length <= pageSize && !search.input.value
     showMore.hidden = !left.length
     footer.hidden = !left.length && (!text || matching.length > 0)
@@ -135,19 +135,19 @@ export function sites() {
     const known = reports.map(site =>
       ({ ...site, findings: site.findings ?? [], ageMs: site.ageMs === undefined ? undefined : Number(site.ageMs) }))
     /** @type {SiteEntry[]} */
-    const all = known.map((site, index) => ({ site, look: looks[site.verdict ?? 'UNKNOWN'], isOwn: index === 0 }))
-    link(all)
+    const all = known.map((site, index) => ({ site, style: styles[site.verdict ?? 'UNKNOWN'], isLocal: index === 0 }))
+    linkRelays(all)
     all.sort((a, b) => weight(b) - weight(a) || byName(a.site.name, b.site.name))
-    const leading = all.filter(one => one.site.leads).slice(0, 1)
-    outage.hidden = !has(known[0], 'LEADER_SITE_UNREACHABLE')
-    write(headline, outage.hidden ? summarize(verdict, all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
-    write(more, `${count(known[0]?.tables ?? 0, 'table')}, counting drafts and rings. Sites report every two seconds.`)
-    list(leader, leading, one => one.site.id, card)
-    others = all.filter(one => one !== leading[0])
-    showFollowers(most)
+    const leading = all.filter(entry => entry.site.leads).slice(0, 1)
+    outage.hidden = !hasFinding(known[0], 'LEADER_SITE_UNREACHABLE')
+    setText(headline, outage.hidden ? summarize(verdict, all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
+    setText(subtitle, `${count(known[0]?.tables ?? 0, 'table')}, counting drafts and rings. Sites report every two seconds.`)
+    list(leader, leading, entry => entry.site.id, card)
+    others = all.filter(entry => entry !== leading[0])
+    showFollowers(maxVisible)
   }
   return {
-    content: [headline, outage, more, search.node, element('div', { class: 'map' }, leader, followers, footer),
+    content: [headline, outage, subtitle, search.node, element('div', { class: 'map' }, leader, followers, footer),
       element('h2', {}, 'The last hour on this node'), lastHour.node],
     refresh,
     interval: 2000,

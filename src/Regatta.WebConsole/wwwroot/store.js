@@ -1,12 +1,12 @@
 // One table, as the pages use it. Keys and values are byte strings (see bytes.js).
 
 import { call, stream, withMessage } from './api.js'
-import { encode, endOf } from './bytes.js'
+import { encode, prefixEnd } from './bytes.js'
 
 /** @param {mvcc.v1.KeyValue} [kv] @returns {KeyRecord | null} */
 const recordOf = kv => kv ? { ...kv, key: atob(kv.key), value: atob(kv.value ?? '') } : null
 /** @param {Bytes} prefix */
-const range = (prefix, from = prefix) => ({ key: btoa(from || '\0'), rangeEnd: btoa(endOf(prefix)) })
+const range = (prefix, from = prefix) => ({ key: btoa(from || '\0'), rangeEnd: btoa(prefixEnd(prefix)) })
 
 /** @param {string} name */
 export function openTable(name) {
@@ -24,8 +24,8 @@ export function openTable(name) {
      */
     async get(key, known, signal) {
       /** @param {boolean} keysOnly */
-      const one = async keysOnly => recordOf((await read({ key: btoa(key), keysOnly }, signal)).kvs?.[0])
-      return known && (await one(true))?.modRevision === known.modRevision ? known : one(false)
+      const readRecord = async keysOnly => recordOf((await read({ key: btoa(key), keysOnly }, signal)).kvs?.[0])
+      return known && (await readRecord(true))?.modRevision === known.modRevision ? known : readRecord(false)
     },
 
     /** @param {Bytes} prefix @param {Bytes} from @param {number} limit @param {AbortSignal} signal */
@@ -76,13 +76,13 @@ export function openTable(name) {
     /**
      * The last `most` changes of a key, newest first.
      * @param {Bytes} key
-     * @param {number} most
+     * @param {number} limit
      * @param {AbortSignal} signal
      */
-    async history(key, most, signal) {
+    async history(key, limit, signal) {
       /** @type {v1ext.KeyChange[]} */ let last = []
       for await (const { changes = [] } of stream('regatta.v1ext.History/Key', { table, key: btoa(key) }, signal)) {
-        last = [...last, ...changes].slice(-most)
+        last = [...last, ...changes].slice(-limit)
       }
       return last.reverse().map(({ kv, ...change }) => ({ ...change, record: recordOf(kv) }))
     },

@@ -1,7 +1,7 @@
 // All tables of this site. A staged table's draft and rings are on its release page.
 
 import { call } from './api.js'
-import { button, element, modal, notice, searchBox, table, write } from './page.js'
+import { button, element, modal, notice, searchBox, setText, table } from './page.js'
 import { linkTo, linkToReleases } from './routes.js'
 import { isStaged, tableOf } from './staging.js'
 import { count, duration, size } from './text.js'
@@ -10,15 +10,16 @@ import { count, duration, size } from './text.js'
 
 /** @param {AbortSignal} signal @returns {Promise<TableRow[]>} */
 export async function allTables(signal) {
-  const status = await call('regatta.v1.Cluster/Status', {}, signal).catch(error => error.code === 'permission_denied' ? null : Promise.reject(error))
+  const status = await call('regatta.v1.Cluster/Status', {}, signal)
+    .catch(error => error.code === 'permission_denied' ? null : Promise.reject(error))
   return status
     ? Object.entries(status.tables ?? {}).map(([name, state]) => ({ name, ...state }))
     : ((await call('regatta.v1.Tables/List', {}, signal)).tables ?? []).map(({ name }) => ({ name, isListed: true }))
 }
 
-/** @param {TableRow} one */
-const links = one => element('div', { class: 'bar' }, element('a', { href: linkTo(one.name) }, one.name),
-  one.isStaged ? element('a', { class: 'badge', href: linkToReleases(one.name) }, 'Releases') : '')
+/** @param {TableRow} row */
+const links = row => element('div', { class: 'bar' }, element('a', { href: linkTo(row.name) }, row.name),
+  row.isStaged ? element('a', { class: 'badge', href: linkToReleases(row.name) }, 'Releases') : '')
 
 function newTable() {
   const problem = notice('bad')
@@ -39,25 +40,27 @@ function newTable() {
 /** @returns {Page} */
 export function tables() {
   const headline = element('h1', {}, 'Tables')
-  const more = element('p', { class: 'soft' })
+  const subtitle = element('p', { class: 'soft' })
   const { node: find, input: filter } = searchBox('Search tables', () => show())
-  const rows = table('Tables', [['Table'], ['Revision', 'number'], ['Size', 'number'], ['Leader', 'number wide'], ['Staleness', 'number wide']])
+  const rows = table('Tables',
+    [['Table'], ['Revision', 'number'], ['Size', 'number'], ['Leader', 'number wide'], ['Staleness', 'number wide']])
   /** @type {TableRow[]} */ let all = []
   const show = () => {
-    const found = all.filter(one => one.name.includes(filter.value))
-    write(more, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
-    rows.show(found, one => `${one.name} ${one.isStaged}`, one => one.isListed ? [links(one), ...Array(4).fill('hidden')] : [
-      links(one), one.revision ?? 0, size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
-      one.following?.stalenessMs === undefined ? '' : duration(Number(one.following.stalenessMs))])
+    const found = all.filter(row => row.name.includes(filter.value))
+    setText(subtitle, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
+    rows.show(found, row => `${row.name} ${row.isStaged}`, row => row.isListed ? [links(row), ...Array(4).fill('hidden')] : [
+      links(row), row.revision ?? 0, size(row.dbSize), row.leader === '0' ? 'none' : row.leader ?? '',
+      row.following?.stalenessMs === undefined ? '' : duration(Number(row.following.stalenessMs))])
   }
   /** @param {AbortSignal} signal */
   const refresh = async signal => {
     const found = await allTables(signal)
-    const names = new Set(found.map(one => one.name))
-    all = found.map(one => ({ ...one, isStaged: isStaged(one.name, names) })).filter(one => !one.isStaged || one.name === tableOf(one.name))
+    const names = new Set(found.map(row => row.name))
+    all = found.map(row => ({ ...row, isStaged: isStaged(row.name, names) })).filter(row => !row.isStaged || row.name === tableOf(row.name))
     all.sort((a, b) => a.name < b.name ? -1 : 1)
     show()
   }
   const actions = element('div', { class: 'bar' }, find, button('New table', newTable))
-  return { content: [element('div', { class: 'title bar' }, element('div', {}, headline, more), actions), rows.whole], refresh, interval: 3000 }
+  return { content: [element('div', { class: 'title bar' }, element('div', {}, headline, subtitle), actions), rows.node],
+    refresh, interval: 3000 }
 }

@@ -25,5 +25,6 @@ export function size(bytes) {
   return `${unit === 0 || bytes >= 10 ? Math.round(bytes) : bytes.toFixed(1)} ${units[unit]}`
 }
 
-/** @param {Int64 | number} number @param {string} one */
-export const count = (number, one, many = `${one}s`) => `${Number(number).toLocaleString('en')} ${Number(number) === 1 ? one : many}`
+/** @param {Int64 | number} number @param {string} singular */
+export const count = (number, singular, plural = `${singular}s`) =>
+  `${Number(number).toLocaleString('en')} ${Number(number) === 1 ? singular : plural}`

@@ -1,7 +1,7 @@
 // Elections, promotions and releases, and how far back the node knows them.
 
 import { call } from './api.js'
-import { badge, element, notice, table, twoLines, write } from './page.js'
+import { badge, element, notice, setText, table, twoLines } from './page.js'
 import { linkToReleases } from './routes.js'
 import { count, exactTime } from './text.js'
 
@@ -9,23 +9,27 @@ const kinds = { election: 'Elections', promotion: 'Promotions', release: 'Releas
 /** @type {Partial<Record<v1ext.ReleaseEvent.Kind, Color>>} */
 const releaseColors = { ABORTED: 'bad', STUCK: 'bad', HELD: 'late', PAUSED: 'late', INTERRUPTED: 'late', HOTFIXED: 'late' }
 /** @type {Partial<Record<v1ext.ReleaseEvent.Kind, string>>} */
-const ofTable = { PLANNED: 'release plan set', HOTFIXED: 'hotfix applied', LIFTED: 'hotfix lifted' }
+const tableEventLabels = { PLANNED: 'release plan set', HOTFIXED: 'hotfix applied', LIFTED: 'hotfix lifted' }
 
 /** @param {v1ext.LeaderElection} election */
 function electionCells({ leader, tables, moreTables }) {
-  const names = [...tables.map(name => name === '$catalogue' ? 'the catalogue' : name), ...moreTables ? [count(moreTables, 'more table')] : []]
+  const names = [...tables.map(name => name === '$catalogue' ? 'the catalogue' : name),
+    ...moreTables ? [count(moreTables, 'more table')] : []]
   return [badge('soft', 'Election'), `Node ${leader} became the leader of ${new Intl.ListFormat('en').format(names)}`]
 }
 
 /** @param {v1ext.SitePromotion} promotion */
 const promotionCells = ({ site, isForced }) =>
-  [badge(isForced ? 'bad' : 'late', 'Promotion'), twoLines(`${site} became the leader site`, isForced ? 'Forced promotion' : 'Planned handover')]
+  [badge(isForced ? 'bad' : 'late', 'Promotion'),
+    twoLines(`${site} became the leader site`, isForced ? 'Forced promotion' : 'Planned handover')]
 
 /** @param {string} name @param {v1ext.ReleaseEvent} event */
 function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }) {
-  const step = ofTable[kind] ?? `${rollbackTo ? 'rollback' : 'release'} ${release} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
+  const step = tableEventLabels[kind]
+    ?? `${rollbackTo ? 'rollback' : 'release'} ${release} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
   return [badge(releaseColors[kind] ?? 'good', 'Release'),
-    twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`), [author, message].filter(Boolean).join(' · '))]
+    twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`),
+      [author, message].filter(Boolean).join(' · '))]
 }
 
 /** @param {v1ext.TimelineEvent} event */
@@ -50,8 +54,9 @@ export function timeline() {
 
   /** @param {AbortSignal} signal */
   async function refresh(signal) {
-    const { events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables } = await call('regatta.v1ext.Site/Timeline', {}, signal)
-    write(coverage, `Elections: the new leaders that node ${nodeId} has seen at this site since ${exactTime(electionsSinceMs)}. `
+    const { events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables } =
+      await call('regatta.v1ext.Site/Timeline', {}, signal)
+    setText(coverage, `Elections: the new leaders that node ${nodeId} has seen at this site since ${exactTime(electionsSinceMs)}. `
       + 'Promotions and releases: those that have reached this node, up to 200 release steps and 100 per table. '
       + 'The audit log says who promoted a site.')
     gaps.show([lacksOlderPromotions && 'Older promotions may be missing.',
@@ -62,7 +67,7 @@ export function timeline() {
 
   return {
     content: [element('div', { class: 'bar apart' }, element('h1', {}, 'Timeline'), element('label', { class: 'inline' }, 'Show', kind)),
-      coverage, gaps.node, rows.whole, empty],
+      coverage, gaps.node, rows.node, empty],
     refresh,
     interval: 3000,
   }

@@ -1,26 +1,26 @@
 // Sites below their relays.
 
 /**
- * Gives each entry its `relay` and the entries `below` it. Reports differ in age, so they may form a cycle; it is cut at one site.
+ * Gives each entry its `relay` and its `descendants`. Reports differ in age, so they may form a cycle; it is cut at one site.
  * @param {SiteEntry[]} all
  */
-export function link(all) {
-  const byId = new Map(all.map(one => [one.site.id, one]))
-  for (const one of all) {
-    const upstream = byId.get(one.site.upstream)
-    one.below = []
-    if (upstream && !upstream.site.leads && !one.site.leads && !pathFrom(upstream).includes(one)) one.relay = upstream
+export function linkRelays(all) {
+  const byId = new Map(all.map(entry => [entry.site.id, entry]))
+  for (const entry of all) {
+    const upstream = byId.get(entry.site.upstream)
+    entry.descendants = []
+    if (upstream && !upstream.site.leads && !entry.site.leads && !pathFrom(upstream).includes(entry)) entry.relay = upstream
   }
-  for (const one of all) pathFrom(one.relay).forEach(relay => relay.below.push(one))
+  for (const entry of all) pathFrom(entry.relay).forEach(relay => relay.descendants.push(entry))
 }
 
 /**
  * An entry and its relays, upwards.
- * @param {SiteEntry} [one]
+ * @param {SiteEntry} [entry]
  */
-export function pathFrom(one) {
+export function pathFrom(entry) {
   const path = []
-  for (; one; one = one.relay) path.push(one)
+  for (; entry; entry = entry.relay) path.push(entry)
   return path
 }
 
@@ -28,10 +28,10 @@ export function pathFrom(one) {
  * These entries, each after its relays. Branches keep the order of their first entries.
  * @param {SiteEntry[]} chosen
  */
-export function arrange(chosen) {
+export function inTreeOrder(chosen) {
   const shown = [...new Set(chosen.flatMap(pathFrom))]
   /** @param {SiteEntry} [relay] @returns {SiteEntry[]} */
-  const branch = relay => shown.filter(one => one.relay === relay).flatMap(one => [one, ...branch(one)])
+  const branch = relay => shown.filter(entry => entry.relay === relay).flatMap(entry => [entry, ...branch(entry)])
   return branch(undefined)
 }
 
@@ -39,7 +39,7 @@ export function arrange(chosen) {
  * For example "2 unhealthy, 47 healthy".
  * @param {SiteEntry[]} entries
  */
-export function tally(entries) {
-  const words = entries.map(one => one.look.word.toLowerCase())
-  return [...new Set(words)].map(word => `${words.filter(other => other === word).length} ${word}`).join(', ')
+export function countByHealth(entries) {
+  const words = entries.map(entry => entry.style.label.toLowerCase())
+  return [...new Set(words)].map(label => `${words.filter(other => other === label).length} ${label}`).join(', ')
 }

@@ -1,12 +1,12 @@
 // The field in which a user changes a value: the editor for text, a hex dump for binary data, and upload and download for both.
 
-import { editable, fromArray, hex, shown, toArray } from './bytes.js'
-import { button, element, write } from './page.js'
+import { editable, fromArray, hex, printable, toArray } from './bytes.js'
+import { button, element, setText } from './page.js'
 
 const dumpBytes = 1024
 
 // Far above the node's default limit, which gives the exact error. This one keeps a wrong file from freezing the tab.
-const mostUploadBytes = 32 << 20
+const maxUploadBytes = 32 << 20
 
 /** @param {Bytes} key @param {string} text @param {(text: string) => boolean} isTemplate */
 function languageOf(key, text, isTemplate) {
@@ -51,7 +51,7 @@ export async function valueField(keyOf, onChange) {
     text = source && editor(source.text, 'Text', { readOnly, onChange, onCheck })
     format.disabled = choose.disabled = readOnly
     area.replaceChildren(text?.node ?? hexDump(value))
-    write(encoding, source?.format ?? 'Binary data. Upload a file to replace it.')
+    setText(encoding, source?.format ?? 'Binary data. Upload a file to replace it.')
     syntaxLabel.hidden = !text
     guessLanguage()
   }
@@ -69,20 +69,20 @@ export async function valueField(keyOf, onChange) {
   /** @param {string} [problem] */
   function onCheck(problem) {
     verdict.className = problem ? 'bad' : 'good'
-    write(verdict, problem ?? (syntax.value === 'Text' ? '' : `Valid ${syntax.value}`))
+    setText(verdict, problem ?? (syntax.value === 'Text' ? '' : `Valid ${syntax.value}`))
   }
 
   async function upload() {
     const [chosen] = file.files
     file.value = ''
-    if (chosen.size > mostUploadBytes) return onCheck(`${chosen.name} is too large for a value.`)
+    if (chosen.size > maxUploadBytes) return onCheck(`${chosen.name} is too large for a value.`)
     show(fromArray(new Uint8Array(await chosen.arrayBuffer())))
     onChange()
   }
 
   function download() {
     const href = URL.createObjectURL(new Blob([toArray(bytes())], { type: 'application/octet-stream' }))
-    element('a', { href, download: shown(keyOf()).split('/').at(-1) || 'value' }).click()
+    element('a', { href, download: printable(keyOf()).split('/').at(-1) || 'value' }).click()
     URL.revokeObjectURL(href)
   }
 
