@@ -3,6 +3,7 @@
 import { currentToken } from './session.js'
 
 export class ApiError extends Error {
+  /** @param {{ code: string, message: string, details?: { debug: { reason: string } }[] }} error */
   constructor({ code, message, details }) {
     super(message)
     this.code = code
@@ -10,9 +11,20 @@ export class ApiError extends Error {
   }
 }
 
-/** The headers that describe a write, like a commit message. */
+/**
+ * The headers that describe a write, like a commit message.
+ * @param {string} text
+ */
 export const withMessage = text => text ? { 'regatta-message': encodeURIComponent(text) } : {}
 
+/**
+ * @template {keyof UnaryMethods} Method
+ * @param {Method} method
+ * @param {UnaryMethods[Method]['request']} request
+ * @param {AbortSignal} [signal]
+ * @param {Record<string, string>} [headers]
+ * @returns {Promise<UnaryMethods[Method]['response']>}
+ */
 export async function call(method, request = {}, signal, headers) {
   const reply = await post(method, 'application/json', JSON.stringify(request), signal, headers)
   const body = await reply.json()
@@ -20,7 +32,14 @@ export async function call(method, request = {}, signal, headers) {
   return body
 }
 
-/** The messages of a stream that has one request. */
+/**
+ * The messages of a stream that has one request.
+ * @template {keyof StreamMethods} Method
+ * @param {Method} method
+ * @param {StreamMethods[Method]['request']} request
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<StreamMethods[Method]['response']>}
+ */
 export async function* stream(method, request, signal) {
   const json = new TextEncoder().encode(JSON.stringify(request))
   const frame = new Uint8Array(5 + json.length)
@@ -32,8 +51,9 @@ export async function* stream(method, request, signal) {
   for (const reader = reply.body.getReader(); ;) {
     const { value, done } = await reader.read()
     if (done) throw new ApiError({ code: 'unavailable', message: 'The connection to this node broke.' })
-    rest = joined(rest, value)
-    for (let length; rest.length >= 5 && rest.length >= 5 + (length = new DataView(rest.buffer, rest.byteOffset).getUint32(1)); rest = rest.subarray(5 + length)) {
+    rest = concat(rest, value)
+    for (let length; rest.length >= 5 && rest.length >= 5 + (length = new DataView(rest.buffer, rest.byteOffset).getUint32(1));
+      rest = rest.subarray(5 + length)) {
       const message = JSON.parse(new TextDecoder().decode(rest.subarray(5, 5 + length)))
       if (rest[0] === 0) yield message
       else if (message.error) throw new ApiError(message.error)
@@ -42,10 +62,17 @@ export async function* stream(method, request, signal) {
   }
 }
 
-async function post(method, type, body, signal, more) {
+/**
+ * @param {string} method
+ * @param {string} type
+ * @param {BodyInit} body
+ * @param {AbortSignal} signal
+ * @param {Record<string, string>} [extraHeaders]
+ */
+async function post(method, type, body, signal, extraHeaders) {
   const token = await currentToken()
   // An open tab is no proof for a release, and a closed one is no lost reader.
-  const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...more }
+  const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...extraHeaders }
   try {
     return await fetch(method, { method: 'POST', body, signal, headers })
   } catch (error) {
@@ -54,7 +81,8 @@ async function post(method, type, body, signal, more) {
   }
 }
 
-function joined(a, b) {
+/** @param {Uint8Array} a @param {Uint8Array} b */
+function concat(a, b) {
   const both = new Uint8Array(a.length + b.length)
   both.set(a)
   both.set(b, a.length)

@@ -1,63 +1,76 @@
 // The panes for one key: an existing key with its value and history, and a new key.
 
-import { decode, encode, shown } from './bytes.js'
+import { decode, encode, printable } from './bytes.js'
 import { keyHistory } from './history.js'
-import { button, element, notice, write } from './page.js'
-import { leasedKey, review } from './review.js'
+import { button, element, notice, setText } from './page.js'
+import { leasedKeyMessage, review } from './review.js'
 import { rollout } from './rollout.js'
 import { linkTo } from './routes.js'
 import { draftOf } from './staging.js'
 import { size } from './text.js'
 import { valueField } from './value.js'
 
+/** @param {() => void} onclick */
 const saveButton = onclick => element('button', { id: 'save', class: 'primary', title: 'Ctrl+S', onclick }, 'Review and save')
 
+/** @param {KeyRecord | null} record */
 const describe = record => record
   ? `Revision ${record.modRevision} · version ${record.version} · ${size(record.value.length)}`
     + (record.lease ? ` · lease ${BigInt(record.lease).toString(16)}` : '')
   : 'This key does not exist. Enter a value to create it, or restore it from its history.'
 
-/** @param isReleased The key is in a staged table or a ring, so it is edited in the draft. */
+/**
+ * @param {TableClient} table
+ * @param {Bytes} key
+ * @param {boolean} isReleased The key is in a staged table or a ring, so it is edited in the draft.
+ * @returns {Promise<Pane>}
+ */
 export async function keyPane(table, key, isReleased) {
   const field = await valueField(() => key, () => setDirty(true))
   const history = keyHistory(table, key, !isReleased && revert)
   const sites = rollout(table)
-  const facts = element('p', { class: 'soft' })
-  const caution = notice('late')
+  const metadata = element('p', { class: 'soft' })
+  const warningNotice = notice('late')
   const remove = button('Delete', () => change({ verb: 'Delete', base: latest, value: null }), 'bad')
   const action = isReleased ? element('a', { class: 'button', href: linkTo(draftOf(table.name), 'key', key) }, 'Edit in the draft') : remove
   const discard = button('Discard changes', () => edit(latest))
   const save = saveButton(() => change({ verb: 'Save', base, value: field.bytes(), warning: field.problem() }))
-  const value = element('div', {}, sites.node, caution.node, field.node, element('div', { class: 'bar end', hidden: isReleased }, discard, save))
+  const value = element('div', {}, sites.node, warningNotice.node, field.node,
+    element('div', { class: 'bar end', hidden: isReleased }, discard, save))
   const tabs = [button('Value', () => select(0)), button('History', () => select(1))]
   const body = element('div', { hidden: true }, element('div', { class: 'tabs' }, ...tabs), value, history.node)
 
   // The record that the user's edits start from, and the newest one. They differ only while there are edits.
-  let base, latest
+  /** @type {KeyRecord | null} */ let base
+  /** @type {KeyRecord | null} */ let latest
   let isDirty = false
 
+  /** @param {boolean} dirty */
   function setDirty(dirty) {
     isDirty = dirty
     save.disabled = discard.hidden = !dirty
   }
 
+  /** @param {number} index */
   function select(index) {
-    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', at === index))
+    tabs.forEach((tab, at) => tab.setAttribute('aria-pressed', String(at === index)))
     value.hidden = index !== 0
     history.node.hidden = index !== 1
     if (index === 1) history.load()
   }
 
+  /** @param {KeyRecord | null} record */
   function edit(record) {
     base = latest = record
     field.show(record?.value ?? '', isReleased || !!record?.lease)
     setDirty(false)
-    caution.show(record?.lease && leasedKey)
-    write(facts, isReleased && !record ? 'This key does not exist.' : describe(record))
+    warningNotice.show(record?.lease && leasedKeyMessage)
+    setText(metadata, isReleased && !record ? 'This key does not exist.' : describe(record))
     remove.hidden = sites.node.hidden = !record
     body.hidden = false
   }
 
+  /** @param {Omit<PendingWrite, 'key'>} request */
   async function change(request) {
     const record = await review(table, { key, ...request })
     if (record === undefined) return
@@ -67,18 +80,20 @@ export async function keyPane(table, key, isReleased) {
     if (record) sites.refresh(record.modRevision)
   }
 
+  /** @param {KeyChange} change */
   function revert({ revision, record }) {
     const warning = isDirty && 'Your unsaved edits will be discarded.'
     change({ verb: 'Revert', base: latest, value: record.value, revision, message: `Revert to revision ${revision}`, warning })
   }
 
+  /** @param {AbortSignal} signal */
   async function refresh(signal) {
     const known = latest
     const record = await table.get(key, known, signal)
     // If a save has finished during the read, its record is the newer one.
     if (record !== known && latest === known) {
       latest = record
-      if (isDirty) caution.show(`This key was ${record ? 'changed' : 'deleted'} while you were editing it.`)
+      if (isDirty) warningNotice.show(`This key was ${record ? 'changed' : 'deleted'} while you were editing it.`)
       else edit(record)
     }
     if (value.hidden) await history.refresh(signal)
@@ -88,13 +103,15 @@ export async function keyPane(table, key, isReleased) {
   remove.hidden = true
   select(0)
   return {
-    content: [element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, shown(key)), facts), action), body],
+    content: [
+      element('div', { class: 'title' }, element('div', {}, element('h2', { class: 'mono' }, printable(key)), metadata), action), body],
     refresh,
     isDirty: () => isDirty,
     close: () => [field, history].forEach(part => part.close()),
   }
 }
 
+/** @param {TableClient} table @param {Bytes} folder @returns {Promise<Pane>} */
 export async function newKeyPane(table, folder) {
   const name = element('input', { class: 'mono', required: true, autofocus: true, spellcheck: 'false', value: decode(folder) ?? '' })
   let isDirty = false
