@@ -73,6 +73,7 @@ let private slowTests =
       BackupDamageTests.tests
       NodeRemovalTests.tests
       LastDiskTests.tests
+      OldDiskTests.tests
       WitnessTests.tests
       Tier.long GoRegattaTests.tests
       ReplaceTests.tests

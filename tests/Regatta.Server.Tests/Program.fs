@@ -8,6 +8,8 @@ open Regatta.Server.Tests
 let private tests =
     [ AccessTests.tests
       SiteStateTests.tests
+      RecoveryStateTests.tests
+      WorkLoopTests.tests
       VerdictTests.tests
       IntervalTreeTests.tests
       WatchTests.tests

@@ -22,9 +22,9 @@ internal sealed class NodeMetrics
     private readonly TableMetrics _tables;
 
     /// <param name="backups">Null if this node has no scheduled backups.</param>
-    public NodeMetrics(IMeterFactory meters, TableMetrics tables, ResourceMetrics resources, SiteLeadership leadership, Readiness readiness,
-        StalenessGauge staleness, NodeCertificates certificates, AccessControl access, ReleaseHealth releases, SiteReports sites,
-        NodeProgress progress, ClockSkew clocks, BackupSchedule? backups = null)
+    public NodeMetrics(IMeterFactory meters, TableMetrics tables, ResourceMetrics resources, SiteLeadership leadership, WriteGate gate,
+        Readiness readiness, StalenessGauge staleness, NodeCertificates certificates, AccessControl access, ReleaseHealth releases,
+        SiteReports sites, NodeProgress progress, ClockSkew clocks, BackupSchedule? backups = null)
     {
         _tables = tables;
         Meter meter = meters.Create(MeterName);
@@ -38,7 +38,7 @@ internal sealed class NodeMetrics
             "Number of nodes in the site that this node is not connected to.");
         meter.CreateObservableGauge(
             "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
-        meter.CreateObservableGauge("regatta_site_holds_writes", () => leadership.Held is null ? 0 : 1, null,
+        meter.CreateObservableGauge("regatta_site_holds_writes", () => gate.IsHoldingWrites ? 1 : 0, null,
             "1 if this node of the leader site refuses writes, because another site may have been promoted.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
             "Current site epoch. Increases whenever the leader site changes.");

@@ -2,24 +2,29 @@
 // The address stands in for the site until the node has answered.
 
 import { call } from './api.js'
-import { write } from './page.js'
+import { setText } from './page.js'
 
-let site, isAsking
-let titles = []
+/** @type {string} */ let site
+/** @type {boolean} */ let isFetching
+/** @type {string[]} */ let titles = []
 
+/** @param {...string} parts */
 export function showTitle(...parts) {
   titles = parts
-  write(document.getElementById('site'), site ? `Site ${site}` : location.host)
-  document.title = [site ?? location.host, ...parts, 'Regatta'].filter(Boolean).join(' – ')
+  setText(document.getElementById('site'), site ? `Site ${site}` : location.host)
+  document.title = [site || location.host, ...parts, 'Regatta'].filter(Boolean).join(' – ')
 }
 
-/** Call it after each refresh: a site with access rules tells its name only to a user who has signed in. */
-export async function nameSite(isNewUser) {
-  if ((site && !isNewUser) || isAsking) return
-  isAsking = true
+/**
+ * Call it after each refresh: a site with access rules tells its name only to a user who has signed in.
+ * @param {boolean} [isNewUser]
+ */
+export async function refreshHeader(isNewUser) {
+  if ((site && !isNewUser) || isFetching) return
+  isFetching = true
   const user = call('regatta.v1ext.Access/GetSignIn', {}, AbortSignal.timeout(10_000)).then(reply => reply.name ?? '', () => '')
-  site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => undefined)
-  write(document.getElementById('user'), await user)
-  isAsking = false
+  site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => '')
+  setText(document.getElementById('user'), await user)
+  isFetching = false
   showTitle(...titles)
 }

@@ -2,22 +2,28 @@
 
 import { call } from './api.js'
 
-export const has = (site, ...kinds) => site.findings.some(one => kinds.includes(one.kind))
+/** @param {Pick<Site, 'findings'>} site @param {...v1ext.HealthFinding.Kind} kinds */
+export const hasFinding = (site, ...kinds) => site.findings.some(finding => kinds.includes(finding.kind))
 
-export const sentence = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
+/** @param {v1ext.HealthFinding} finding */
+export const formatFinding = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
 
-/** This site comes first. A node without details has `missing`, which says why. */
+/**
+ * This site comes first. A node without details has `missing`, which says why.
+ * @param {AbortSignal} signal
+ */
 export async function checkHealth(signal) {
   const { sites, nodes, checkedNodes, tables = [] } = await call('regatta.v1ext.Site/Health', {}, signal)
   return {
-    sites: sites.map(site => ({ findings: [], ...site })),
+    sites: sites.map(site => ({ ...site, findings: site.findings ?? [] })),
     nodes: nodes.map(node => {
-      const hasAnswered = checkedNodes.includes(node.nodeId)
-      return { ...node, hasAnswered, missing: !node.details && (hasAnswered ? 'hidden' : 'unknown') }
+      const hasResponded = checkedNodes.includes(node.nodeId)
+      return { ...node, hasResponded, missing: !node.details && (hasResponded ? 'hidden' : 'unknown') }
     }),
     tables,
   }
 }
 
+/** @param {NodeHealth[]} nodes */
 export const hiddenDetails = nodes =>
   nodes.some(node => node.missing === 'hidden') && 'Some details are hidden. To see them, you need the right to read all tables.'

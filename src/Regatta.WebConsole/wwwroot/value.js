@@ -1,25 +1,30 @@
 // The field in which a user changes a value: the editor for text, a hex dump for binary data, and upload and download for both.
 
-import { editable, fromArray, hex, shown, toArray } from './bytes.js'
-import { button, element, write } from './page.js'
+import { editable, fromArray, hex, printable, toArray } from './bytes.js'
+import { button, element, setText } from './page.js'
 
 const dumpBytes = 1024
 
 // Far above the node's default limit, which gives the exact error. This one keeps a wrong file from freezing the tab.
-const mostUploadBytes = 32 << 20
+const maxUploadBytes = 32 << 20
 
+/** @param {Bytes} key @param {string} text @param {(text: string) => boolean} isTemplate */
 function languageOf(key, text, isTemplate) {
   if (/\.ya?ml$/i.test(key)) return isTemplate(text) ? 'Text' : 'YAML'
   return /\.json$/i.test(key) || /^\s*(\{\s*["}]|\[\s*["{[\]\d])/.test(text) ? 'JSON' : 'Text'
 }
 
+/** @param {Bytes} bytes */
 function hexDump(bytes) {
   const rows = bytes.slice(0, dumpBytes).match(/.{1,16}/gs).map((row, index) =>
     `${(index * 16).toString(16).padStart(4, '0')}  ${[...row].map(hex).join(' ').padEnd(47)}  ${row.replace(/[^ -~]/g, '.')}`)
   return element('pre', { class: 'code', tabindex: 0 }, rows.join('\n'), bytes.length > dumpBytes ? '\n…' : '')
 }
 
-/** @param keyOf Returns the key's name, which may change while a key is being created. */
+/**
+ * @param {() => Bytes} keyOf Returns the key's name, which may change while a key is being created.
+ * @param {() => void} onChange
+ */
 export async function valueField(keyOf, onChange) {
   const { editor } = await import('./editor.js')
   const { indented, isTemplate } = await import('./syntax.js')
@@ -32,10 +37,13 @@ export async function valueField(keyOf, onChange) {
   const area = element('div', { class: 'value' })
   const verdict = element('span', { role: 'status' })
   const encoding = element('span', { class: 'soft' })
-  let original, source, text
+  /** @type {Bytes} */ let original
+  /** @type {ReturnType<typeof editable>} */ let source
+  /** @type {ReturnType<typeof editor>} */ let text
 
   const bytes = () => text ? source.toBytes(text.text()) : original
 
+  /** @param {Bytes} value */
   function show(value, readOnly = false) {
     text?.close()
     original = value
@@ -43,13 +51,14 @@ export async function valueField(keyOf, onChange) {
     text = source && editor(source.text, 'Text', { readOnly, onChange, onCheck })
     format.disabled = choose.disabled = readOnly
     area.replaceChildren(text?.node ?? hexDump(value))
-    write(encoding, source?.format ?? 'Binary data. Upload a file to replace it.')
+    setText(encoding, source?.format ?? 'Binary data. Upload a file to replace it.')
     syntaxLabel.hidden = !text
     guessLanguage()
   }
 
   const guessLanguage = () => setLanguage(text ? languageOf(keyOf(), text.text(), isTemplate) : 'Text')
 
+  /** @param {string} name */
   function setLanguage(name) {
     syntax.value = name
     format.hidden = name !== 'JSON'
@@ -57,22 +66,23 @@ export async function valueField(keyOf, onChange) {
     onCheck(text?.problem())
   }
 
+  /** @param {string} [problem] */
   function onCheck(problem) {
     verdict.className = problem ? 'bad' : 'good'
-    write(verdict, problem ?? (syntax.value === 'Text' ? '' : `Valid ${syntax.value}`))
+    setText(verdict, problem ?? (syntax.value === 'Text' ? '' : `Valid ${syntax.value}`))
   }
 
   async function upload() {
     const [chosen] = file.files
     file.value = ''
-    if (chosen.size > mostUploadBytes) return onCheck(`${chosen.name} is too large for a value.`)
+    if (chosen.size > maxUploadBytes) return onCheck(`${chosen.name} is too large for a value.`)
     show(fromArray(new Uint8Array(await chosen.arrayBuffer())))
     onChange()
   }
 
   function download() {
     const href = URL.createObjectURL(new Blob([toArray(bytes())], { type: 'application/octet-stream' }))
-    element('a', { href, download: shown(keyOf()).split('/').at(-1) || 'value' }).click()
+    element('a', { href, download: printable(keyOf()).split('/').at(-1) || 'value' }).click()
     URL.revokeObjectURL(href)
   }
 
