@@ -13,35 +13,35 @@ VARIABLE line
 \* The founder is 0. The others are numbered in the order of their ids, which breaks ties between epochs.
 TraceSites == -4..4
 
-MayPull(s, ours, theirs) == IsPrefix(ours, theirs) \/ Pulled(s, ours, theirs) = theirs
+MayPull(s, local, remote) == IsPrefix(local, remote) \/ AfterPull(s, local, remote) = remote
 
-Happens(e) ==
+Replay(e) ==
     CASE e.action = "Write" -> Write(e.site) /\ table'[e.site] = e.history
-      [] e.action = "Begin" -> Begin(e.site) /\ table'[e.site] = e.history
+      [] e.action = "Begin" -> EnterEpoch(e.site) /\ table'[e.site] = e.history
       [] e.action = "Promote" -> Promote(e.site, EpochOf(e.history).number) /\ catalogue'[e.site] = e.history
       [] e.action = "Appoint" -> Appoint(e.site, EpochOf(e.history).site) /\ catalogue'[e.site] = e.history
       [] e.action = "Hear" ->
-            /\ heard' = [heard EXCEPT ![e.site] = EpochOf(e.history)]
-            /\ UNCHANGED <<catalogue, table, surplus, answered, disasters>>
+            /\ announced' = [announced EXCEPT ![e.site] = EpochOf(e.history)]
+            /\ UNCHANGED <<catalogue, table, surplus, acknowledged, promotions>>
       [] e.action = "PullCatalogue" ->
             /\ MayPull(e.site, catalogue[e.site], e.history)
             /\ catalogue' = [catalogue EXCEPT ![e.site] = e.history]
-            /\ UNCHANGED <<table, heard, surplus, answered, disasters>>
+            /\ UNCHANGED <<table, announced, surplus, acknowledged, promotions>>
       [] e.action = "PullTable" ->
             /\ MayPull(e.site, table[e.site], e.history)
             /\ table' = [table EXCEPT ![e.site] = e.history]
             /\ surplus' = [surplus EXCEPT ![e.site] = @ \union (Writes(table[e.site]) \ Writes(e.history))]
-            /\ UNCHANGED <<catalogue, heard, answered, disasters>>
+            /\ UNCHANGED <<catalogue, announced, acknowledged, promotions>>
       [] e.action = "Init" ->
             /\ catalogue' = [s \in Sites |-> <<>>] /\ table' = catalogue'
-            /\ heard' = [s \in Sites |-> First] /\ surplus' = [s \in Sites |-> {}]
-            /\ answered' = {} /\ disasters' = 0
+            /\ announced' = [s \in Sites |-> FirstEpoch] /\ surplus' = [s \in Sites |-> {}]
+            /\ acknowledged' = {} /\ promotions' = 0
 
 \* TLC evaluates this definition once, but the constant at every use.
 Events == Trace
 
 TraceInit == Init /\ line = 1
-TraceNext == IF line <= Len(Events) THEN Happens(Events[line]) /\ line' = line + 1 ELSE UNCHANGED <<vars, line>>
+TraceNext == IF line <= Len(Events) THEN Replay(Events[line]) /\ line' = line + 1 ELSE UNCHANGED <<vars, line>>
 
-NothingLostByHandover == disasters = 0 => \A s \in Sites : surplus[s] = {} /\ (Leads(s) /\ HasBegun(s) => answered \subseteq Writes(table[s]))
+NothingLostByHandover == promotions = 0 => \A s \in Sites : surplus[s] = {} /\ (IsLeaderSite(s) /\ HasEnteredEpoch(s) => acknowledged \subseteq Writes(table[s]))
 =============================================================================

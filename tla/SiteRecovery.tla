@@ -1,0 +1,395 @@
+---------------------------- MODULE SiteRecovery ----------------------------
+(* What happens between a disaster and the next write: SiteEpochs, extended by the state machine of Sites/RecoveryState.cs, whose names
+   it uses. A site is one node with one table, and every site may be promoted. The witnesses are one voter; Witnesses has the detail.
+
+   Assumptions. For each, tla/models has a model "promises-..." that shows what fails without it.
+   1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
+   2. Old disks that are not recognized as a copy are of the site's current epoch, and a site with newer data answers at the start.
+   3. A copy is not older than an epoch that the site itself began, by force or by a handover. *)
+EXTENDS SiteEpochs, Integers, TLC
+
+CONSTANTS
+    SiteCount,
+    Losses,       \* what can happen to a leader site: a subset of {"copy", "old-disks", "rebuild"}
+    MaxLosses,
+    MaxFailures,  \* crashes and failed phases
+    MaxHandovers,
+    HasWitnesses,
+    HasRefusals,  \* whether sites can take the leader site's rights away
+    HasGoLeader   \* whether site 0 runs Go Regatta, which only writes
+
+VARIABLES
+    node,          \* site -> its RecoveryState and StartupFacts
+    running,       \* the sites that exist
+    recoveredFrom, \* the epoch on the disk from which a site was rebuilt
+    promised,      \* the witnesses refuse epochs below this one
+    clock,         \* advances whenever it is read
+    count,         \* how many losses, failures and handovers there were
+    ghost          \* what has happened, for the assumptions and invariants; see RecoveryInit
+
+fleetVars == <<running, recoveredFrom>>
+recoveryVars == <<node, fleetVars, promised, clock, count, ghost>>
+allVars == <<vars, recoveryVars>>
+
+RebuiltId == -1 \* a rebuilt site has a new id, which loses every tie of epochs
+AllSites == RebuiltId..(SiteCount - 1)
+RegattaSites == IF HasGoLeader THEN running \ {0} ELSE running
+Peers(s) == RegattaSites \ {s}
+
+Max(numbers) == CHOOSE n \in numbers : \A other \in numbers : other <= n
+Prefixes(changes) == {SubSeq(changes, 1, n) : n \in 0..Len(changes)}
+EpochsIn(changes) == {changes[i] : i \in {j \in 1..Len(changes) : IsEpoch(changes[j])}}
+Outranks(a, b) == Rank(a) > Rank(b)
+Now == clock + 10
+
+(* A change with the field "break" jumps to that revision. Every other change takes the next one. *)
+BreakIndex(changes) == Max({0} \union {i \in 1..Len(changes) : "break" \in DOMAIN changes[i]})
+LastBreak(changes) == LET i == BreakIndex(changes) IN IF i = 0 THEN 0 ELSE changes[i].break
+Revision(changes) == LastBreak(changes) + Len(changes) - BreakIndex(changes)
+IsAhead(remote, local) == Revision(remote) > Revision(local) /\ EpochOf(remote) = EpochOf(local)
+IsNewer(remote, local) == remote # local /\ (Outranks(EpochOf(remote), EpochOf(local)) \/ IsAhead(remote, local))
+
+(* The RecoveryRecord is a change of the catalogue with the field "floor". The floor is 0 if the same change begins an epoch. *)
+RecordIndex(s) == Max({0} \union {i \in 1..Len(catalogue[s]) : "floor" \in DOMAIN catalogue[s][i]})
+BreakFloor(s) == LET i == RecordIndex(s) IN IF i = 0 THEN 0 ELSE catalogue[s][i].floor
+
+IsRecovered(s) == s = RebuiltId /\ LatestEpoch(s) = recoveredFrom
+ClaimsLeadership(s) == IsLeaderSite(s) \/ IsRecovered(s)
+IsAutomatic(cause) == cause \in {"RebuiltSite", "OldData"}
+
+(* isCopy and the objections among the responses are on disk. The rest is lost in a crash. *)
+ReadyNode ==
+    [startupBlock |-> "None", phase |-> "Idle", cause |-> "None", votedEpoch |-> FirstEpoch,
+     isCopy |-> FALSE, epochAtStart |-> FirstEpoch, responses |-> [s \in Sites |-> "Silent"], surveyEpoch |-> FirstEpoch]
+StartingNode(epoch) == [ReadyNode EXCEPT !.startupBlock = "AskingSites", !.epochAtStart = epoch]
+
+RecoveryInit ==
+    /\ Init
+    /\ node = [s \in Sites |-> ReadyNode]
+    /\ running = Sites \ {RebuiltId} /\ recoveredFrom = FirstEpoch /\ promised = FirstEpoch /\ clock = 0
+    /\ count = [losses |-> 0, failures |-> 0, handovers |-> 0]
+    /\ ghost = [revisions |-> {},                            \* of the acknowledged writes
+                recoveries |-> {},                           \* the epoch and time of each loss and each committed record
+                objections |-> {},                           \* those that were not withdrawn
+                automaticEpochs |-> {},
+                announced |-> [s \in Sites |-> FirstEpoch],  \* the latest epoch that was announced to the site's present disks
+                informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
+                unnoticed |-> {},                            \* the sites on old disks to which no site has objected yet
+                mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
+
+-----------------------------------------------------------------------------
+(* WriteGate and TableMarkers *)
+
+IsReservedByOther(s) == \E other \in Peers(s) : node[other].phase \in {"FinalCatchUp", "RequestVotes"}
+HasLease(s) == HasWitnesses => ~Outranks(promised, AppliedEpoch(s)) /\ ~IsReservedByOther(s)
+
+SiteBlock(s) ==
+    IF ~IsLeaderSite(s) THEN "NotLeaderSite"
+    ELSE IF node[s].startupBlock # "None" /\ Broken # "writes-before-it-asks" THEN node[s].startupBlock
+    ELSE IF HasLease(s) THEN "None" ELSE "NoLease"
+
+TableBlock(s) ==
+    IF ~HasEnteredEpoch(s) THEN "AwaitingEpoch" ELSE IF LastBreak(table[s]) < BreakFloor(s) THEN "AwaitingBreak" ELSE "None"
+
+CanWrite(s) == SiteBlock(s) = "None" /\ TableBlock(s) \in {"None", IF Broken = "writes-before-the-break" THEN "AwaitingBreak" ELSE "None"}
+
+ClientWrite(s) ==
+    /\ CanWrite(s) /\ Write(s)
+    /\ ghost' = [ghost EXCEPT !.revisions = @ \union {Revision(table[s]) + 1}]
+    /\ UNCHANGED <<node, fleetVars, promised, clock, count>>
+
+MarkerFor(s) ==
+    LET epoch == AppliedEpoch(s) IN
+    IF epoch.by = s /\ Outranks(epoch, EpochOf(table[s]))
+    THEN IF IsForced(epoch) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
+    ELSE IF TableBlock(s) = "AwaitingBreak" /\ IsLeaderSite(s) THEN "Break" ELSE "None"
+
+(* A proposal that fails changes nothing, so it is a stuttering step. *)
+ApplyMarker(s) ==
+    LET marker == MarkerFor(s)
+        jump == [break |-> IF Broken = "promises-to-survive-a-slow-clock" THEN Revision(table[s]) + 1 ELSE Now]
+        change == CASE marker = "Epoch" -> AppliedEpoch(s) [] marker = "Break" -> jump [] OTHER -> AppliedEpoch(s) @@ jump
+    IN /\ marker # "None"
+       /\ marker = "Epoch" /\ ~IsForced(AppliedEpoch(s)) => AcceptsWrites(s)
+       /\ Broken = "tries-the-marker-once" => node[s].phase = "Announce"
+       /\ table' = [table EXCEPT ![s] = Append(@, change)]
+       /\ clock' = IF marker = "Epoch" THEN clock ELSE Now
+       /\ UNCHANGED <<catalogue, announced, surplus, acknowledged, promotions, node, fleetVars, promised, count, ghost>>
+
+-----------------------------------------------------------------------------
+(* How a recovery begins: SiteSurvey, StartupCheck and the operator *)
+
+IsStarting(s) == node[s].startupBlock # "None" /\ node[s].phase = "Idle"
+WasPromotedSinceStart(s) == IsForced(AppliedEpoch(s)) /\ Outranks(AppliedEpoch(s), node[s].epochAtStart)
+SitesWith(s, response) == {other \in Peers(s) : node[s].responses[other] = response}
+
+(* A later epoch that cannot be verified is a refusal. One that can is the step EpochAnnounced. *)
+Responses(s, other) ==
+    IF Outranks(LatestEpoch(other), LatestEpoch(s)) THEN {"Refusal"}
+    ELSE {IF IsAhead(catalogue[other], catalogue[s]) \/ (HasEnteredEpoch(s) /\ IsAhead(table[other], table[s])) THEN "Ahead" ELSE "Consent"}
+         \union (IF HasRefusals THEN {"Refusal"} ELSE {})
+
+Survey(s, other) ==
+    /\ IsStarting(s) /\ node[s].responses[other] \in {"Silent", "Refusal"} /\ ClaimsLeadership(s) /\ ~WasPromotedSinceStart(s)
+    /\ \E response \in Responses(s, other) :
+        LET objection == [to |-> s, from |-> other, epoch |-> AppliedEpoch(s)]
+            objects == response = "Refusal" \/ (response = "Ahead" /\ ~IsRecovered(s))
+        IN /\ node' = [node EXCEPT ![s].responses[other] = response, ![s].surveyEpoch = AppliedEpoch(s)]
+           /\ ghost' = IF objects THEN [ghost EXCEPT !.objections = @ \union {objection}, !.unnoticed = @ \ {s}]
+                       ELSE [ghost EXCEPT !.objections = @ \ {objection}]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
+Begin(state, cause) ==
+    [state EXCEPT !.cause = cause, !.phase = IF cause = "OldData" /\ Broken # "old-data-begins-an-epoch" THEN "CommitFloors" ELSE "Validate"]
+
+BeginAutomatic(state, cause) ==
+    [Begin(state, cause) EXCEPT !.startupBlock = IF Broken = "unblocks-before-the-commit" THEN "None" ELSE "Recovering",
+                                !.isCopy = @ /\ Broken # "forgets-the-copy-before-the-commit"]
+
+ReasonToWait(s, hasTimedOut) ==
+    IF SitesWith(s, "Refusal") # {} /\ ~(Broken = "takes-a-refusal-for-silence" /\ hasTimedOut) THEN "RefusedBySite"
+    ELSE IF SitesWith(s, "Silent") # {} /\ ~hasTimedOut THEN "AskingSites"
+    ELSE IF SitesWith(s, "Ahead") # {} /\ IsLeaderSite(s) /\ Broken # "overrules-newer-data" THEN "NewerDataElsewhere"
+    ELSE "None"
+
+MightLead(s) ==
+    \/ LatestEpoch(s).site = s
+    \/ node[s].isCopy /\ Broken # "trusts-a-copy-of-a-follower" /\ ~\E other \in running \ {s} : IsLeaderSite(other)
+
+DecideStartup(s, hasTimedOut) ==
+    IF ~ClaimsLeadership(s) THEN (IF MightLead(s) THEN node[s] ELSE ReadyNode)
+    ELSE IF WasPromotedSinceStart(s) THEN ReadyNode
+    ELSE IF ReasonToWait(s, hasTimedOut) # "None" THEN [node[s] EXCEPT !.startupBlock = ReasonToWait(s, hasTimedOut)]
+    ELSE IF IsRecovered(s) THEN BeginAutomatic(node[s], "RebuiltSite")
+    ELSE IF node[s].isCopy \/ SitesWith(s, "Ahead") # {} THEN BeginAutomatic(node[s], "OldData")
+    ELSE ReadyNode
+
+MayTimeOut(s) == s \notin ghost.unnoticed \/ Broken = "promises-to-notice-old-disks-alone" \* assumption 2
+
+StartupChecked(s) ==
+    /\ IsStarting(s)
+    /\ Broken = "does-not-retry" => node[s].startupBlock # "Recovering"
+    /\ \E hasTimedOut \in {FALSE, MayTimeOut(s)} :
+        /\ node' = [node EXCEPT ![s] = DecideStartup(s, hasTimedOut)]
+        /\ ghost' = [ghost EXCEPT !.informed[s] = IF hasTimedOut THEN @ \ SitesWith(s, "Silent") ELSE @]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
+(* regatta site promote, at any site and time. This includes both choices after NewerDataElsewhere: at the site that is ahead to keep
+   its writes, or at the leader site, with a catch-up that skips that site, to discard them. *)
+Requested(s) ==
+    /\ node[s].phase = "Idle"
+    /\ promotions + Cardinality({other \in running : node[other].phase \notin {"Idle", "Announce"} /\ ~IsAutomatic(node[other].cause)})
+        < MaxPromotions
+    /\ \E cause \in {IF CanWrite(s) THEN "Repromotion" ELSE "ForcedPromotion"}
+                    \union (IF HasGoLeader /\ AppliedEpoch(s) = FirstEpoch THEN {"GoTakeover"} ELSE {}) :
+        node' = [node EXCEPT ![s] = Begin(@, cause)]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count, ghost>>
+
+-----------------------------------------------------------------------------
+(* The phases: RecoveryDriver and EpochWriter *)
+
+NextPhase(phase, cause) ==
+    LET afterCatchUp == IF HasWitnesses THEN "ReserveLease" ELSE "CommitEpoch" IN
+    CASE phase = "Validate" -> IF cause = "GoTakeover" THEN "DrainGoRegatta" ELSE IF cause = "Repromotion" THEN afterCatchUp ELSE "CatchUp"
+      [] phase = "CatchUp" -> afterCatchUp
+      [] phase = "ReserveLease" -> IF cause = "Repromotion" \/ Broken = "skips-the-final-catch-up" THEN "RequestVotes" ELSE "FinalCatchUp"
+      [] phase = "FinalCatchUp" -> IF Broken = "commits-without-votes" THEN "CommitEpoch" ELSE "RequestVotes"
+      [] phase \in {"RequestVotes", "DrainGoRegatta"} -> "CommitEpoch"
+      [] phase = "CommitEpoch" -> "Announce"
+      [] OTHER -> "Idle"
+
+PhaseCompleted(state) ==
+    LET next == NextPhase(state.phase, state.cause) IN
+    IF state.phase \in {"CommitEpoch", "CommitFloors", "Announce"} THEN [ReadyNode EXCEPT !.phase = next] ELSE [state EXCEPT !.phase = next]
+
+PhaseFailed(state) == [state EXCEPT !.phase = "Idle", !.cause = "None", !.votedEpoch = FirstEpoch]
+
+MustYield(s, rival) ==
+    /\ node[s].cause = "RebuiltSite"
+    /\ \/ ~IsRecovered(s) /\ Broken # "does-not-yield"
+       \/ Outranks(rival, LatestEpoch(s)) /\ rival.site # s /\ Broken # "ignores-a-rival"
+
+HighestEpoch(s) == LaterEpoch(EpochOf(table[s]), promised)
+
+ChooseEpoch(s) ==
+    LET next == Max({LatestEpoch(s).number, EpochOf(table[s]).number, IF HasWitnesses THEN promised.number + 1 ELSE 0}) + 1
+        number == CASE node[s].cause = "GoTakeover" -> 1
+                    [] node[s].cause = "RebuiltSite" /\ Broken # "a-rebuilt-site-uses-the-clock" -> next
+                    [] OTHER -> Max({next, Now})
+    IN [number |-> number, site |-> s, by |-> s]
+
+HasVotes(s) == node[s].votedEpoch # FirstEpoch
+EpochToCommit(s) == IF HasVotes(s) THEN node[s].votedEpoch ELSE ChooseEpoch(s)
+
+MustAbort(s) ==
+    CASE node[s].phase = "ReserveLease" -> MustYield(s, promised)
+      [] node[s].phase = "RequestVotes" -> MustYield(s, HighestEpoch(s))
+      [] node[s].phase = "CommitEpoch" ->
+            MustYield(s, IF HasVotes(s) THEN FirstEpoch ELSE HighestEpoch(s)) \/ ~Outranks(EpochToCommit(s), AppliedEpoch(s))
+      [] OTHER -> node[s].phase = "CommitFloors" /\ AppliedEpoch(s).site # s
+
+IsCatchingUp(s) == node[s].phase \in {"CatchUp", "FinalCatchUp"}
+
+(* The catalogue comes first. Only a table of an earlier epoch is replaced; any other conflict needs --skip-sites. *)
+CatchUp(s, other) ==
+    /\ IsCatchingUp(s)
+    /\ IF IsNewer(catalogue[other], catalogue[s])
+       THEN /\ IsPrefix(catalogue[s], catalogue[other])
+            /\ catalogue' = [catalogue EXCEPT ![s] = catalogue[other]]
+            /\ UNCHANGED <<table, surplus>>
+       ELSE /\ IsNewer(table[other], table[s])
+            /\ EpochOf(table[s]) = EpochOf(table[other]) => IsPrefix(table[s], table[other])
+            /\ table' = [table EXCEPT ![s] = table[other]]
+            /\ surplus' = [surplus EXCEPT ![s] = @ \union (Writes(table[s]) \ Writes(table[other]))]
+            /\ UNCHANGED catalogue
+    /\ UNCHANGED <<announced, acknowledged, promotions, recoveryVars>>
+
+(* The phases that store nothing. A catch-up can end at any time, because sites can be silent or skipped. So can the announcement. *)
+CompletePhase(s) ==
+    /\ node[s].phase \in {"Validate", "DrainGoRegatta", "CatchUp", "ReserveLease", "FinalCatchUp", "Announce"}
+    /\ node[s].phase = "DrainGoRegatta" => table[s] = table[0]
+    /\ node[s].phase = "ReserveLease" => ~IsReservedByOther(s)
+    /\ node' = [node EXCEPT ![s] = PhaseCompleted(@)]
+    /\ ghost' = [ghost EXCEPT !.mayDiscard = @ \/ (HasWitnesses /\ IsCatchingUp(s) /\ \E p \in Peers(s) : IsNewer(table[p], table[s]))]
+    /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
+
+RequestVotes(s) ==
+    /\ node[s].phase = "RequestVotes"
+    /\ promised' = ChooseEpoch(s) /\ clock' = Now
+    /\ node' = [node EXCEPT ![s] = [PhaseCompleted(@) EXCEPT !.votedEpoch = promised']]
+    /\ UNCHANGED <<vars, fleetVars, count, ghost>>
+
+CountFailure == count.failures < MaxFailures /\ count' = [count EXCEPT !.failures = @ + 1]
+
+(* The phase can fail although its entry is committed. *)
+Commit(s) ==
+    /\ node[s].phase \in {"CommitEpoch", "CommitFloors"}
+    /\ LET hasEpoch == node[s].phase = "CommitEpoch"
+           epoch == IF hasEpoch THEN EpochToCommit(s) ELSE AppliedEpoch(s)
+           cause == node[s].cause
+       IN /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, IF hasEpoch THEN epoch @@ [floor |-> 0] ELSE [floor |-> Now])]
+          /\ promotions' = IF IsAutomatic(cause) THEN promotions ELSE promotions + 1
+          /\ ghost' = [ghost EXCEPT !.recoveries = @ \union {[epoch |-> epoch, time |-> Now]},
+                                    !.automaticEpochs = IF hasEpoch /\ IsAutomatic(cause) THEN @ \union {epoch} ELSE @,
+                                    !.informed[s] = IF IsAutomatic(cause) THEN @ ELSE {},
+                                    !.unnoticed = @ \ {s},
+                                    !.mayDiscard = @ \/ (HasWitnesses /\ cause \in {"Repromotion", "OldData"})]
+    /\ clock' = Now
+    /\ \/ node' = [node EXCEPT ![s] = PhaseCompleted(@)] /\ UNCHANGED count
+       \/ node' = [node EXCEPT ![s] = PhaseFailed(@)] /\ CountFailure
+    /\ UNCHANGED <<table, announced, surplus, acknowledged, fleetVars, promised>>
+
+Abort(s) == node' = [node EXCEPT ![s] = PhaseFailed(@)] /\ UNCHANGED <<vars, fleetVars, promised, clock, ghost>>
+
+PerformPhase(s) == IF MustAbort(s) THEN Abort(s) /\ UNCHANGED count ELSE CompletePhase(s) \/ RequestVotes(s) \/ Commit(s)
+
+-----------------------------------------------------------------------------
+(* Faults *)
+
+FailPhase(s) == node[s].phase # "Idle" /\ CountFailure /\ Abort(s)
+
+InformedSites(s, epoch) == IF epoch.site = s THEN {other \in Peers(s) : Outranks(LatestEpoch(other), epoch)} ELSE {}
+
+IsStored(s, response) ==
+    \/ response = "Refusal" /\ Broken # "forgets-a-refusal"
+    \/ response = "Ahead" /\ node[s].surveyEpoch = AppliedEpoch(s) /\ Broken # "forgets-newer-data"
+
+Crash(s) ==
+    /\ CountFailure
+    /\ announced' = IF Broken = "forgets-an-announcement" THEN [announced EXCEPT ![s] = FirstEpoch] ELSE announced
+    /\ LET stored == [other \in Sites |-> IF IsStored(s, node[s].responses[other]) THEN node[s].responses[other] ELSE "Silent"] IN
+        node' = [node EXCEPT ![s] =
+            [StartingNode(LatestEpoch(s)) EXCEPT !.isCopy = node[s].isCopy, !.responses = stored, !.surveyEpoch = node[s].surveyEpoch]]
+    /\ ghost' = [ghost EXCEPT !.informed[s] = InformedSites(s, LatestEpoch(s))]
+    /\ UNCHANGED <<catalogue, table, surplus, acknowledged, promotions, fleetVars, promised, clock>>
+
+IsAssumed(loss, s, oldCatalogue, oldTable) ==
+    CASE loss = "rebuild" -> EpochOf(oldCatalogue).site = s /\ RebuiltId \notin running
+      [] loss = "old-disks" -> \* assumption 2
+            /\ IsLeaderSite(s) /\ EpochOf(oldCatalogue) = AppliedEpoch(s) /\ EpochOf(oldTable) = AppliedEpoch(s)
+            /\ \E other \in Peers(s) : IsAhead(table[other], oldTable)
+      [] loss = "copy" -> \* assumption 3
+            \/ Broken = "promises-to-survive-any-copy"
+            \/ /\ AppliedEpoch(s).site = s
+               /\ \A epoch \in EpochsIn(catalogue[s]) \ EpochsIn(oldCatalogue) : epoch.by # s
+               /\ AppliedEpoch(s).by = s => EpochOf(oldTable) = AppliedEpoch(s) \/ oldTable = table[s]
+
+(* The site starts with an earlier state of its catalogue and of its table. *)
+LoseData(s) ==
+    /\ count.losses < MaxLosses /\ count' = [count EXCEPT !.losses = @ + 1]
+    /\ \E loss \in Losses, oldCatalogue \in Prefixes(catalogue[s]), oldTable \in Prefixes(table[s]) :
+        LET id == IF loss = "rebuild" THEN RebuiltId ELSE s
+            epoch == EpochOf(oldCatalogue)
+        IN /\ IsAssumed(loss, s, oldCatalogue, oldTable)
+           /\ running' = (running \ {s}) \union {id}
+           /\ recoveredFrom' = IF loss = "rebuild" THEN epoch ELSE recoveredFrom
+           /\ catalogue' = [catalogue EXCEPT ![s] = <<>>, ![id] = oldCatalogue]
+           /\ table' = [table EXCEPT ![s] = <<>>, ![id] = oldTable]
+           /\ announced' = [announced EXCEPT ![s] = FirstEpoch]
+           /\ node' = [node EXCEPT ![s] = ReadyNode, ![id] = [StartingNode(epoch) EXCEPT !.isCopy = (loss = "copy")]]
+           /\ ghost' = [ghost EXCEPT
+                !.recoveries = IF AppliedEpoch(s).site = s THEN @ \union {[epoch |-> AppliedEpoch(s), time |-> clock]} ELSE @,
+                !.objections = {objection \in @ : objection.to # s},
+                !.announced[s] = FirstEpoch,
+                !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
+                !.unnoticed = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
+    /\ UNCHANGED <<surplus, acknowledged, promotions, promised, clock>>
+
+-----------------------------------------------------------------------------
+(* The steps of SiteEpochs between two sites *)
+
+HandOver(s, successor) ==
+    /\ count.handovers < MaxHandovers /\ count' = [count EXCEPT !.handovers = @ + 1]
+    /\ CanWrite(s) /\ Appoint(s, successor)
+    /\ promised' = IF HasWitnesses THEN EpochOf(catalogue'[s]) ELSE promised
+    /\ ghost' = [ghost EXCEPT !.informed[successor] = {}]
+    /\ UNCHANGED <<node, fleetVars, clock>>
+
+Gossip(s, other) ==
+    /\ EpochAnnounced(s, other)
+    /\ ghost' = [ghost EXCEPT !.announced[s] = LaterEpoch(@, LatestEpoch(other))]
+    /\ UNCHANGED <<node, fleetVars, promised, clock, count>>
+
+Replicate(s, other) ==
+    /\ \/ catalogue[s] # catalogue[other] /\ ~IsLeaderSite(s) /\ PullCatalogue(s, other)
+       \/ table[s] # table[other] /\ ~(IsLeaderSite(s) /\ HasEnteredEpoch(s)) /\ PullTable(s, other)
+    /\ UNCHANGED recoveryVars
+
+RecoveryNext ==
+    \/ \E s \in running : ClientWrite(s)
+    \/ \E s \in RegattaSites :
+        \/ StartupChecked(s) \/ Requested(s) \/ PerformPhase(s) \/ ApplyMarker(s) \/ FailPhase(s) \/ Crash(s) \/ LoseData(s)
+        \/ \E other \in Peers(s) : Survey(s, other) \/ CatchUp(s, other) \/ HandOver(s, other) \/ Gossip(s, other)
+        \/ \E other \in running \ {s} : Replicate(s, other)
+
+RecoverySpec == RecoveryInit /\ [][RecoveryNext]_allVars
+
+-----------------------------------------------------------------------------
+(* A table accepts writes only once it has applied its part of the latest recovery: a break after each loss and record of its epoch. *)
+MarkerBeforeWrite ==
+    \A recovery \in ghost.recoveries : LET s == recovery.epoch.site IN
+        LastBreak(table[s]) <= recovery.time /\ s \in running /\ AppliedEpoch(s) = recovery.epoch => ~CanWrite(s)
+
+NoRevisionReuse == Cardinality(ghost.revisions) = Cardinality(acknowledged)
+
+(* An automatic recovery outranks no promotion that came after its disk: it yields to a known one, and loses to an unknown one. *)
+OperatorWins ==
+    \A automatic \in ghost.automaticEpochs, s \in running : \A epoch \in EpochsIn(catalogue[s]) :
+        Outranks(epoch, recoveredFrom) => ~Outranks(automatic, epoch)
+
+OldDataDiscardsNothing == promotions = 0 /\ count.handovers = 0 /\ RebuiltId \notin running => \A s \in Sites : surplus[s] = {}
+
+(* Until a refusal or a report of newer data is withdrawn, only a promotion by an operator lets writes continue. *)
+ObjectionHolds ==
+    \A objection \in ghost.objections : LET s == objection.to IN
+        AppliedEpoch(s) = objection.epoch /\ objection.from \in running => ~CanWrite(s) /\ ~IsAutomatic(node[s].cause)
+
+NeverLeadsAgain == \A s \in running : Outranks(ghost.announced[s], AppliedEpoch(s)) => ~CanWrite(s)
+
+(* Only a timeout or an operator lets a replaced leader site write after a start. *)
+SurveyBeforeWrite == \A s \in running : ghost.informed[s] # {} => ~CanWrite(s)
+
+OneLeaderSite == HasWitnesses => Cardinality({s \in running : CanWrite(s)}) <= 1
+
+CatchUpLosesNothing == HasWitnesses /\ ~ghost.mayDiscard => \A s \in Sites : surplus[s] = {}
+=============================================================================
