@@ -5,7 +5,7 @@
    Assumptions. For each, tla/models has a model "promises-..." that shows what fails without it.
    1. Clocks are right: the time of day is above all revisions and epoch numbers so far.
    2. Old disks that are not recognized as a copy are of the site's current epoch, and a site with newer data answers at the start.
-   3. A copy is not older than an epoch that the site itself began, by force or by a handover. *)
+   3. If a site starts from a copy after it has handed over, the other sites answer at the start. *)
 EXTENDS SiteEpochs, Integers, TLC
 
 CONSTANTS
@@ -60,8 +60,8 @@ IsAutomatic(cause) == cause \in {"RebuiltSite", "OldData"}
 (* isCopy and the objections among the responses are on disk. The rest is lost in a crash. *)
 ReadyNode ==
     [startupBlock |-> "None", phase |-> "Idle", cause |-> "None", votedEpoch |-> FirstEpoch,
-     isCopy |-> FALSE, epochAtStart |-> FirstEpoch, responses |-> [s \in Sites |-> "Silent"], surveyEpoch |-> FirstEpoch]
-StartingNode(epoch) == [ReadyNode EXCEPT !.startupBlock = "AskingSites", !.epochAtStart = epoch]
+     isCopy |-> FALSE, responses |-> [s \in Sites |-> "Silent"], surveyEpoch |-> FirstEpoch]
+StartingNode == [ReadyNode EXCEPT !.startupBlock = "AskingSites"]
 
 RecoveryInit ==
     /\ Init
@@ -74,7 +74,7 @@ RecoveryInit ==
                 automaticEpochs |-> {},
                 announced |-> [s \in Sites |-> FirstEpoch],  \* the latest epoch that was announced to the site's present disks
                 informed |-> [s \in Sites |-> {}],           \* the sites that knew a later epoch at its start, and did not time out
-                unnoticed |-> {},                            \* the sites on old disks to which no site has objected yet
+                needsResponse |-> {},                        \* the sites that must not time out until one objects
                 mayDiscard |-> FALSE]                        \* a recovery has skipped newer data, or has no catch-up
 
 -----------------------------------------------------------------------------
@@ -98,10 +98,11 @@ ClientWrite(s) ==
     /\ ghost' = [ghost EXCEPT !.revisions = @ \union {Revision(table[s]) + 1}]
     /\ UNCHANGED <<node, fleetVars, promised, clock, count>>
 
+MustEnterEpoch(s) == AppliedEpoch(s).by = s /\ Outranks(AppliedEpoch(s), EpochOf(table[s]))
 MarkerFor(s) ==
-    LET epoch == AppliedEpoch(s) IN
-    IF epoch.by = s /\ Outranks(epoch, EpochOf(table[s]))
-    THEN IF IsForced(epoch) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
+    IF node[s].startupBlock # "None" /\ node[s].phase # "CommitFloors" /\ Broken # "marks-before-the-startup-check" THEN "None"
+    ELSE IF MustEnterEpoch(s)
+    THEN IF IsForced(AppliedEpoch(s)) /\ Broken # "enters-the-epoch-without-a-break" THEN "EpochAndBreak" ELSE "Epoch"
     ELSE IF TableBlock(s) = "AwaitingBreak" /\ IsLeaderSite(s) THEN "Break" ELSE "None"
 
 (* A proposal that fails changes nothing, so it is a stuttering step. *)
@@ -120,22 +121,27 @@ ApplyMarker(s) ==
 (* How a recovery begins: SiteSurvey, StartupCheck and the operator *)
 
 IsStarting(s) == node[s].startupBlock # "None" /\ node[s].phase = "Idle"
-WasPromotedSinceStart(s) == IsForced(AppliedEpoch(s)) /\ Outranks(AppliedEpoch(s), node[s].epochAtStart)
-SitesWith(s, response) == {other \in Peers(s) : node[s].responses[other] = response}
+
+(* The survey starts again when the epoch changes. Only a refusal still counts. *)
+ResponseOf(s, other) == LET r == node[s].responses[other] IN IF r = "Refusal" \/ node[s].surveyEpoch = AppliedEpoch(s) THEN r ELSE "Silent"
+SitesWith(s, response) == {other \in Peers(s) : ResponseOf(s, other) = response}
+HasNewerTable(other, s, local) == EpochOf(table[other]) = AppliedEpoch(s) /\ Revision(table[other]) > Revision(local)
+                                  /\ (EpochOf(local) = AppliedEpoch(s) \/ IsForced(AppliedEpoch(s)))
 
 (* A later epoch that cannot be verified is a refusal. One that can is the step EpochAnnounced. *)
 Responses(s, other) ==
     IF Outranks(LatestEpoch(other), LatestEpoch(s)) THEN {"Refusal"}
-    ELSE {IF IsAhead(catalogue[other], catalogue[s]) \/ (HasEnteredEpoch(s) /\ IsAhead(table[other], table[s])) THEN "Ahead" ELSE "Consent"}
+    ELSE {IF IsAhead(catalogue[other], catalogue[s]) \/ HasNewerTable(other, s, table[s]) THEN "Ahead" ELSE "Consent"}
          \union (IF HasRefusals THEN {"Refusal"} ELSE {})
 
 Survey(s, other) ==
-    /\ IsStarting(s) /\ node[s].responses[other] \in {"Silent", "Refusal"} /\ ClaimsLeadership(s) /\ ~WasPromotedSinceStart(s)
+    /\ IsStarting(s) /\ ResponseOf(s, other) \in {"Silent", "Refusal"} /\ ClaimsLeadership(s)
     /\ \E response \in Responses(s, other) :
         LET objection == [to |-> s, from |-> other, epoch |-> AppliedEpoch(s)]
             objects == response = "Refusal" \/ (response = "Ahead" /\ ~IsRecovered(s))
-        IN /\ node' = [node EXCEPT ![s].responses[other] = response, ![s].surveyEpoch = AppliedEpoch(s)]
-           /\ ghost' = IF objects THEN [ghost EXCEPT !.objections = @ \union {objection}, !.unnoticed = @ \ {s}]
+        IN /\ node' = [node EXCEPT ![s].responses = [p \in Sites |-> IF p = other THEN response ELSE ResponseOf(s, p)],
+                                   ![s].surveyEpoch = AppliedEpoch(s)]
+           /\ ghost' = IF objects THEN [ghost EXCEPT !.objections = @ \union {objection}, !.needsResponse = @ \ {s}]
                        ELSE [ghost EXCEPT !.objections = @ \ {objection}]
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
 
@@ -152,19 +158,21 @@ ReasonToWait(s, hasTimedOut) ==
     ELSE IF SitesWith(s, "Ahead") # {} /\ IsLeaderSite(s) /\ Broken # "overrules-newer-data" THEN "NewerDataElsewhere"
     ELSE "None"
 
-MightLead(s) ==
+MightWrite(s) ==
     \/ LatestEpoch(s).site = s
     \/ node[s].isCopy /\ Broken # "trusts-a-copy-of-a-follower" /\ ~\E other \in running \ {s} : IsLeaderSite(other)
+    \/ /\ node[s].isCopy /\ Broken # "hands-over-from-a-copy"
+       /\ LatestEpoch(s).by = s /\ (AppliedEpoch(s) # LatestEpoch(s) \/ MustEnterEpoch(s))
 
 DecideStartup(s, hasTimedOut) ==
-    IF ~ClaimsLeadership(s) THEN (IF MightLead(s) THEN node[s] ELSE ReadyNode)
-    ELSE IF WasPromotedSinceStart(s) THEN ReadyNode
+    IF ~ClaimsLeadership(s) THEN (IF MightWrite(s) THEN node[s] ELSE ReadyNode)
+    ELSE IF Broken = "trusts-its-own-promotion" /\ IsForced(AppliedEpoch(s)) THEN ReadyNode
     ELSE IF ReasonToWait(s, hasTimedOut) # "None" THEN [node[s] EXCEPT !.startupBlock = ReasonToWait(s, hasTimedOut)]
     ELSE IF IsRecovered(s) THEN BeginAutomatic(node[s], "RebuiltSite")
     ELSE IF node[s].isCopy \/ SitesWith(s, "Ahead") # {} THEN BeginAutomatic(node[s], "OldData")
     ELSE ReadyNode
 
-MayTimeOut(s) == s \notin ghost.unnoticed \/ Broken = "promises-to-notice-old-disks-alone" \* assumption 2
+MayTimeOut(s) == s \notin ghost.needsResponse \/ Broken = "promises-to-need-no-response" \* assumptions 2 and 3
 
 StartupChecked(s) ==
     /\ IsStarting(s)
@@ -205,9 +213,9 @@ PhaseCompleted(state) ==
 PhaseFailed(state) == [state EXCEPT !.phase = "Idle", !.cause = "None", !.votedEpoch = FirstEpoch]
 
 MustYield(s, rival) ==
-    /\ node[s].cause = "RebuiltSite"
-    /\ \/ ~IsRecovered(s) /\ Broken # "does-not-yield"
-       \/ Outranks(rival, LatestEpoch(s)) /\ rival.site # s /\ Broken # "ignores-a-rival"
+    \/ node[s].cause = "Repromotion" /\ ~IsLeaderSite(s)
+    \/ node[s].cause = "RebuiltSite" /\ ~IsRecovered(s) /\ Broken # "does-not-yield"
+    \/ node[s].cause = "RebuiltSite" /\ Outranks(rival, LatestEpoch(s)) /\ rival.site # s /\ Broken # "ignores-a-rival"
 
 HighestEpoch(s) == LaterEpoch(EpochOf(table[s]), promised)
 
@@ -272,7 +280,7 @@ Commit(s) ==
           /\ ghost' = [ghost EXCEPT !.recoveries = @ \union {[epoch |-> epoch, time |-> Now]},
                                     !.automaticEpochs = IF hasEpoch /\ IsAutomatic(cause) THEN @ \union {epoch} ELSE @,
                                     !.informed[s] = IF IsAutomatic(cause) THEN @ ELSE {},
-                                    !.unnoticed = @ \ {s},
+                                    !.needsResponse = @ \ {s},
                                     !.mayDiscard = @ \/ (HasWitnesses /\ cause \in {"Repromotion", "OldData"})]
     /\ clock' = Now
     /\ \/ node' = [node EXCEPT ![s] = PhaseCompleted(@)] /\ UNCHANGED count
@@ -290,29 +298,22 @@ FailPhase(s) == node[s].phase # "Idle" /\ CountFailure /\ Abort(s)
 
 InformedSites(s, epoch) == IF epoch.site = s THEN {other \in Peers(s) : Outranks(LatestEpoch(other), epoch)} ELSE {}
 
-IsStored(s, response) ==
-    \/ response = "Refusal" /\ Broken # "forgets-a-refusal"
-    \/ response = "Ahead" /\ node[s].surveyEpoch = AppliedEpoch(s) /\ Broken # "forgets-newer-data"
+IsStored(response) == (response = "Refusal" /\ Broken # "forgets-a-refusal") \/ (response = "Ahead" /\ Broken # "forgets-newer-data")
 
 Crash(s) ==
     /\ CountFailure
     /\ announced' = IF Broken = "forgets-an-announcement" THEN [announced EXCEPT ![s] = FirstEpoch] ELSE announced
-    /\ LET stored == [other \in Sites |-> IF IsStored(s, node[s].responses[other]) THEN node[s].responses[other] ELSE "Silent"] IN
-        node' = [node EXCEPT ![s] =
-            [StartingNode(LatestEpoch(s)) EXCEPT !.isCopy = node[s].isCopy, !.responses = stored, !.surveyEpoch = node[s].surveyEpoch]]
+    /\ LET stored == [other \in Sites |-> IF IsStored(node[s].responses[other]) THEN node[s].responses[other] ELSE "Silent"] IN
+       node' = [node EXCEPT ![s] = [StartingNode EXCEPT !.isCopy = node[s].isCopy, !.responses = stored, !.surveyEpoch = node[s].surveyEpoch]]
     /\ ghost' = [ghost EXCEPT !.informed[s] = InformedSites(s, LatestEpoch(s))]
     /\ UNCHANGED <<catalogue, table, surplus, acknowledged, promotions, fleetVars, promised, clock>>
 
 IsAssumed(loss, s, oldCatalogue, oldTable) ==
     CASE loss = "rebuild" -> EpochOf(oldCatalogue).site = s /\ RebuiltId \notin running
+      [] loss = "copy" -> s \in {AppliedEpoch(s).site, AppliedEpoch(s).by}
       [] loss = "old-disks" -> \* assumption 2
-            /\ IsLeaderSite(s) /\ EpochOf(oldCatalogue) = AppliedEpoch(s) /\ EpochOf(oldTable) = AppliedEpoch(s)
-            /\ \E other \in Peers(s) : IsAhead(table[other], oldTable)
-      [] loss = "copy" -> \* assumption 3
-            \/ Broken = "promises-to-survive-any-copy"
-            \/ /\ AppliedEpoch(s).site = s
-               /\ \A epoch \in EpochsIn(catalogue[s]) \ EpochsIn(oldCatalogue) : epoch.by # s
-               /\ AppliedEpoch(s).by = s => EpochOf(oldTable) = AppliedEpoch(s) \/ oldTable = table[s]
+            /\ IsLeaderSite(s) /\ \E other \in Peers(s) : HasNewerTable(other, s, oldTable)
+            /\ EpochOf(oldCatalogue) = AppliedEpoch(s) \/ Broken = "promises-to-notice-an-earlier-epoch"
 
 (* The site starts with an earlier state of its catalogue and of its table. *)
 LoseData(s) ==
@@ -326,13 +327,13 @@ LoseData(s) ==
            /\ catalogue' = [catalogue EXCEPT ![s] = <<>>, ![id] = oldCatalogue]
            /\ table' = [table EXCEPT ![s] = <<>>, ![id] = oldTable]
            /\ announced' = [announced EXCEPT ![s] = FirstEpoch]
-           /\ node' = [node EXCEPT ![s] = ReadyNode, ![id] = [StartingNode(epoch) EXCEPT !.isCopy = (loss = "copy")]]
+           /\ node' = [node EXCEPT ![s] = ReadyNode, ![id] = [StartingNode EXCEPT !.isCopy = (loss = "copy")]]
            /\ ghost' = [ghost EXCEPT
                 !.recoveries = IF AppliedEpoch(s).site = s THEN @ \union {[epoch |-> AppliedEpoch(s), time |-> clock]} ELSE @,
                 !.objections = {objection \in @ : objection.to # s},
                 !.announced[s] = FirstEpoch,
                 !.informed = [other \in Sites |-> IF other = id THEN InformedSites(s, epoch) ELSE @[other] \ {s}],
-                !.unnoticed = IF loss = "old-disks" THEN @ \union {s} ELSE @ \ {s}]
+                !.needsResponse = IF loss = "old-disks" \/ (loss = "copy" /\ AppliedEpoch(s).site # s) THEN @ \union {s} ELSE @ \ {s}]
     /\ UNCHANGED <<surplus, acknowledged, promotions, promised, clock>>
 
 -----------------------------------------------------------------------------
