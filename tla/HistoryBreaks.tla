@@ -6,26 +6,26 @@
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
-    Sites,      \* site 0 leads at first
+    Sites,         \* site 0 leads at first
     MaxWrites,
-    Restores,   \* how often a leader site may restore the table, or delete and create it
-    Disasters,  \* how often an operator may promote a site by force
-    HasClient,  \* FALSE: a smaller model without the cache
-    Broken      \* the injected bug; "nothing" is the correct system
+    MaxRestores,   \* how often a leader site may restore the table, or delete and create it
+    MaxPromotions, \* how often an operator may promote a site by force
+    HasClient,     \* FALSE: a smaller model without the cache
+    Broken         \* the injected bug; "nothing" is the correct system
 
 VARIABLES
-    history,    \* site -> the changes of its table; the content after a change is the set of the writes that it has
-    epoch,      \* site -> the latest epoch that it knows
-    leaders,    \* epoch -> its leader site
-    clock,      \* the time of the latest break
-    cache,      \* the client's copy, and the revision up to which it has seen changes
+    history,     \* site -> the changes of its table; the content after a change is the set of the writes that it has
+    epoch,       \* site -> the latest epoch that it knows
+    leaders,     \* epoch -> its leader site
+    clock,       \* the time of the latest break
+    cache,       \* the client's copy, and the revision up to which it has seen changes
     writes,
     restores,
-    shown,      \* for invariants: each revision that a site has had, with its content
-    reached,    \* for invariants: site -> the highest revision that it has had
-    fence       \* for invariants: the highest revision of a site in the latest epoch, at any time
+    served,      \* for invariants: each revision that a site has had, with its content
+    maxRevision, \* for invariants: site -> the highest revision that it has had
+    fence        \* for invariants: the highest revision of a site in the latest epoch, at any time
 
-vars == <<history, epoch, leaders, clock, cache, writes, restores, shown, reached, fence>>
+vars == <<history, epoch, leaders, clock, cache, writes, restores, served, maxRevision, fence>>
 
 Tick == 10
 Margin == 100
@@ -36,11 +36,11 @@ State(change) == [revision |-> change.revision, content |-> change.content]
 
 Revision(s) == Last(history[s]).revision
 Content(s) == Last(history[s]).content
-Leads(s) == leaders[epoch[s]] = s
-Follows(s, leader) == s # leader /\ epoch[s] = epoch[leader] /\ Leads(leader)
+IsLeaderSite(s) == leaders[epoch[s]] = s
+Follows(s, leader) == s # leader /\ epoch[s] = epoch[leader] /\ IsLeaderSite(leader)
 
 (* The revision of the latest break; 0 if there is none. *)
-Break(s) ==
+LastBreak(s) ==
     LET breaks == {0} \union {history[s][i].revision : i \in {j \in 1..Len(history[s]) : history[s][j].isBreak}} IN
     CHOOSE n \in breaks : \A other \in breaks : other <= n
 
@@ -49,90 +49,91 @@ BreakAbove(known, content) ==
     [revision |-> IF Broken = "adds-a-margin-to-what-it-knows" THEN Max(clock + Tick, known + Margin) ELSE clock + Tick,
      content |-> content, isBreak |-> TRUE]
 
-Plain(revision, content) == [revision |-> revision, content |-> content, isBreak |-> FALSE]
+PlainChange(revision, content) == [revision |-> revision, content |-> content, isBreak |-> FALSE]
 
 Init ==
-    /\ history = [s \in Sites |-> <<Plain(1, {})>>]
+    /\ history = [s \in Sites |-> <<PlainChange(1, {})>>]
     /\ epoch = [s \in Sites |-> 1]
     /\ leaders = <<0>>
     /\ clock = 1000
     /\ cache = [revision |-> 1, content |-> {}]
     /\ writes = 0
     /\ restores = 0
-    /\ shown = {[revision |-> 1, content |-> {}]}
-    /\ reached = [s \in Sites |-> 1]
+    /\ served = {[revision |-> 1, content |-> {}]}
+    /\ maxRevision = [s \in Sites |-> 1]
     /\ fence = 1
 
 (* The table of a site gets this history. A site that leads although a later epoch exists is exempt from the fence until it has given up
    its revisions. *)
-Becomes(s, changes, counts) ==
+SetHistory(s, changes, raisesFence) ==
     /\ history' = [history EXCEPT ![s] = changes]
-    /\ shown' = shown \union {State(Last(changes))}
-    /\ reached' = [reached EXCEPT ![s] = Max(@, Last(changes).revision)]
-    /\ fence' = IF counts THEN Max(fence, Max(reached[s], Last(changes).revision)) ELSE fence
+    /\ served' = served \union {State(Last(changes))}
+    /\ maxRevision' = [maxRevision EXCEPT ![s] = Max(@, Last(changes).revision)]
+    /\ fence' = IF raisesFence THEN Max(fence, Max(maxRevision[s], Last(changes).revision)) ELSE fence
 
 IsLatest(s) == epoch[s] = Len(leaders)
 
 Write(s) ==
-    /\ Leads(s)
+    /\ IsLeaderSite(s)
     /\ writes < MaxWrites
     /\ writes' = writes + 1
-    /\ Becomes(s, Append(history[s], Plain(Revision(s) + 1, Content(s) \union {writes + 1})), IsLatest(s))
+    /\ SetHistory(s, Append(history[s], PlainChange(Revision(s) + 1, Content(s) \union {writes + 1})), IsLatest(s))
     /\ UNCHANGED <<epoch, leaders, clock, cache, restores>>
 
 (* A new incarnation, with the content from before all writes. *)
 Restore(s) ==
-    /\ Leads(s)
-    /\ restores < Restores
+    /\ IsLeaderSite(s)
+    /\ restores < MaxRestores
     /\ restores' = restores + 1
     /\ clock' = clock + Tick
-    /\ LET first == IF Broken = "restores-without-a-break" THEN Plain(1, {})
+    /\ LET first == IF Broken = "restores-without-a-break" THEN PlainChange(1, {})
                     ELSE IF Broken = "breaks-at-the-next-revision" THEN [revision |-> Revision(s) + 1, content |-> {}, isBreak |-> TRUE]
                     ELSE BreakAbove(Revision(s), {})
-       IN Becomes(s, <<first>>, IsLatest(s))
+       IN SetHistory(s, <<first>>, IsLatest(s))
     /\ UNCHANGED <<epoch, leaders, cache, writes>>
 
 (* The former leader site may be lost, or go on. *)
 Promote(s) ==
-    /\ ~Leads(s)
-    /\ Len(leaders) <= Disasters
+    /\ ~IsLeaderSite(s)
+    /\ Len(leaders) <= MaxPromotions
     /\ leaders' = Append(leaders, s)
     /\ epoch' = [epoch EXCEPT ![s] = Len(leaders) + 1]
     /\ clock' = clock + Tick
-    /\ LET first == IF Broken = "promotes-without-a-break" THEN Plain(Revision(s) + 1, Content(s)) ELSE BreakAbove(Revision(s), Content(s))
-       IN Becomes(s, Append(history[s], first), TRUE)
+    /\ LET first == IF Broken = "promotes-without-a-break" THEN PlainChange(Revision(s) + 1, Content(s))
+                    ELSE BreakAbove(Revision(s), Content(s))
+       IN SetHistory(s, Append(history[s], first), TRUE)
     /\ UNCHANGED <<cache, writes, restores>>
 
-Hear(s, from) ==
+EpochAnnounced(s, from) ==
     /\ epoch[from] > epoch[s]
     /\ epoch' = [epoch EXCEPT ![s] = epoch[from]]
-    /\ UNCHANGED <<history, leaders, clock, cache, writes, restores, shown, reached, fence>>
+    /\ UNCHANGED <<history, leaders, clock, cache, writes, restores, served, maxRevision, fence>>
 
 (* A table that continues the history passes a break like any other change. *)
 Pull(s, leader) ==
     /\ Follows(s, leader)
     /\ IsPrefix(history[s], history[leader]) /\ history[s] # history[leader]
-    /\ Becomes(s, SubSeq(history[leader], 1, Len(history[s]) + 1), IsLatest(s))
+    /\ SetHistory(s, SubSeq(history[leader], 1, Len(history[s]) + 1), IsLatest(s))
     /\ UNCHANGED <<epoch, leaders, clock, cache, writes, restores>>
 
-Differs(s, leader) == Follows(s, leader) /\ ~IsPrefix(history[s], history[leader])
+HasDiverged(s, leader) == Follows(s, leader) /\ ~IsPrefix(history[s], history[leader])
 
 (* A watch that has seen Revision(s) continues at the next revision, and one that starts exactly at a break is allowed. *)
 IsCovered(s, leader) ==
-    \/ Break(leader) > Revision(s) + 1
+    \/ LastBreak(leader) > Revision(s) + 1
     \/ Broken = "gives-up-revisions-without-asking"
     \/ Broken = "asks-only-within-an-incarnation" /\ history[s][1] # history[leader][1]
 
 (* Before a site gives up revisions, it asks the leader site for a break above them. *)
-Ask(s, leader) ==
-    /\ Differs(s, leader) /\ ~IsCovered(s, leader)
+RequestBreak(s, leader) ==
+    /\ HasDiverged(s, leader) /\ ~IsCovered(s, leader)
     /\ clock' = clock + Tick
-    /\ Becomes(leader, Append(history[leader], BreakAbove(Max(Revision(s), Revision(leader)), Content(leader))), IsLatest(leader))
+    /\ SetHistory(leader, Append(history[leader], BreakAbove(Max(Revision(s), Revision(leader)), Content(leader))), IsLatest(leader))
     /\ UNCHANGED <<epoch, leaders, cache, writes, restores>>
 
 Install(s, leader) ==
-    /\ Differs(s, leader) /\ IsCovered(s, leader)
-    /\ Becomes(s, history[leader], IsLatest(s))
+    /\ HasDiverged(s, leader) /\ IsCovered(s, leader)
+    /\ SetHistory(s, history[leader], IsLatest(s))
     /\ UNCHANGED <<epoch, leaders, clock, cache, writes, restores>>
 
 (* The client's watch, at any site: the next change, or "compacted", after which the client lists the table there. *)
@@ -142,26 +143,26 @@ Watch(s) ==
     /\ LET later == {i \in 1..Len(history[s]) : history[s][i].revision > cache.revision}
            at == CHOOSE i \in later : \A j \in later : i <= j
            events == IF at = 1 THEN {} ELSE history[s][at].content \ history[s][at - 1].content
-       IN cache' = IF cache.revision + 1 < Break(s) /\ Broken # "watches-pass-a-break"
+       IN cache' = IF cache.revision + 1 < LastBreak(s) /\ Broken # "watches-pass-a-break"
                    THEN State(Last(history[s]))
                    ELSE [revision |-> history[s][at].revision, content |-> cache.content \union events]
-    /\ UNCHANGED <<history, epoch, leaders, clock, writes, restores, shown, reached, fence>>
+    /\ UNCHANGED <<history, epoch, leaders, clock, writes, restores, served, maxRevision, fence>>
 
-Step ==
+Next ==
     \/ \E s \in Sites : Write(s) \/ Restore(s) \/ Promote(s) \/ Watch(s)
-    \/ \E s, other \in Sites : Hear(s, other) \/ Pull(s, other) \/ Ask(s, other) \/ Install(s, other)
+    \/ \E s, other \in Sites : EpochAnnounced(s, other) \/ Pull(s, other) \/ RequestBreak(s, other) \/ Install(s, other)
 
-Spec == Init /\ [][Step]_vars
+Spec == Init /\ [][Next]_vars
 
 (* No revision has two contents, at any sites and times. *)
-OneMeaning == \A a, b \in shown : a.revision = b.revision => a.content = b.content
+NoRevisionReuse == \A a, b \in served : a.revision = b.revision => a.content = b.content
 
 (* The revision of a site never falls. *)
-NeverBack == \A s \in Sites : Revision(s) = reached[s]
+MonotonicRevisions == \A s \in Sites : Revision(s) = maxRevision[s]
 
 (* The next lock of the latest leader site has a higher fencing number than all before. *)
 FenceHolds == Revision(Last(leaders)) >= fence
 
 (* The cache has the content that its revision stands for. *)
-CacheIsRight == cache \in shown
+CacheConsistency == cache \in served
 =============================================================================

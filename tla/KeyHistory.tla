@@ -9,85 +9,89 @@ CONSTANTS
     Broken  \* the injected bug; "nothing" is the correct system
 
 VARIABLES
-    record,  \* revision -> the revision that wrote the key's record at that time; 0: there is none
-    replaced, \* [by, made] of records: the revision that replaced or deleted it, and the one that made it
-    saved,   \* revisions that have saved the value that they replaced
-    floor,   \* the oldest revision in the changelog
-    before,  \* values of records from before this revision are saved when they are replaced
-    start,   \* revisions before this one can never be read again
-    limit,   \* what the changelog is told to keep
-    passed   \* the revision at the last pass of maintenance
+    record,      \* revision -> the revision that wrote the key's record at that time; 0: there is none
+    replaced,    \* [replacedAt, modRevision] of records: the revision that replaced or deleted it, and the one that made it
+    saved,       \* revisions that have saved the value that they replaced
+    floor,       \* the oldest revision in the changelog
+    saveBelow,   \* values of records from before this revision are saved when they are replaced
+    compacted,   \* revisions before this one can never be read again
+    limit,       \* what the changelog is told to keep
+    maintainedAt \* the revision at the last pass of maintenance
 
-vars == <<record, replaced, saved, floor, before, start, limit, passed>>
+vars == <<record, replaced, saved, floor, saveBelow, compacted, limit, maintainedAt>>
 
 Max(a, b) == IF a > b THEN a ELSE b
 Revision == Cardinality(DOMAIN record) - 1
 Newest == record[Revision]
 FloorFor(count) == Max(floor, (Revision + 1) - (IF count > Revision + 1 THEN Revision + 1 ELSE count))
-Oldest == Max(start, IF floor <= 1 THEN 0 ELSE before)
+Oldest == Max(compacted, IF floor <= 1 THEN 0 ELSE saveBelow)
 
 Init ==
     /\ record = [r \in {0} |-> 0]
     /\ replaced = {}
     /\ saved = {}
     /\ floor = 1
-    /\ before = 0
-    /\ start = 0
+    /\ saveBelow = 0
+    /\ compacted = 0
     /\ limit \in Limits
-    /\ passed = 0
+    /\ maintainedAt = 0
 
 (* The next revision. Maintenance comes often enough: before half of what is kept has been written. *)
-Write(made) ==
+Write(modRevision) ==
     /\ Revision < MaxRevision
-    /\ Revision - passed < limit \div 2 \/ Broken = "comes-too-rarely"
-    /\ record' = [r \in 0..Revision + 1 |-> IF r = Revision + 1 THEN made ELSE record[r]]
-    /\ IF Newest = 0 \/ made = Newest
+    /\ Revision - maintainedAt < limit \div 2 \/ Broken = "comes-too-rarely"
+    /\ record' = [r \in 0..Revision + 1 |-> IF r = Revision + 1 THEN modRevision ELSE record[r]]
+    /\ IF Newest = 0 \/ modRevision = Newest
        THEN UNCHANGED <<replaced, saved>>
-       ELSE /\ replaced' = replaced \union {[by |-> Revision + 1, made |-> Newest]}
-            /\ saved' = IF Newest < before /\ Broken # "saves-nothing" THEN saved \union {Revision + 1} ELSE saved
-    /\ UNCHANGED <<floor, before, start, limit, passed>>
+       ELSE /\ replaced' = replaced \union {[replacedAt |-> Revision + 1, modRevision |-> Newest]}
+            /\ saved' = IF Newest < saveBelow /\ Broken # "saves-nothing" THEN saved \union {Revision + 1} ELSE saved
+    /\ UNCHANGED <<floor, saveBelow, compacted, limit, maintainedAt>>
 
 (* First it is planned what will be lost, and then what was planned earlier is deleted. *)
 Maintain ==
-    /\ passed' = Revision
-    /\ before' = Max(before, FloorFor(limit \div 2))
+    /\ maintainedAt' = Revision
+    /\ saveBelow' = Max(saveBelow, FloorFor(limit \div 2))
     /\ floor' = FloorFor(limit)
-    /\ start' = IF floor' > floor /\ Broken # "forgets-what-is-gone" THEN Max(start, before') ELSE start
+    /\ compacted' = IF floor' > floor /\ Broken # "forgets-what-is-gone" THEN Max(compacted, saveBelow') ELSE compacted
     /\ UNCHANGED <<record, replaced, saved, limit>>
 
 (* Of records that nobody can ask for any more. *)
 Sweep ==
-    /\ replaced' = {r \in replaced : r.by > (IF Broken = "sweeps-what-is-needed" THEN Oldest + 1 ELSE start)}
-    /\ UNCHANGED <<record, saved, floor, before, start, limit, passed>>
+    /\ replaced' = {r \in replaced : r.replacedAt > (IF Broken = "sweeps-what-is-needed" THEN Oldest + 1 ELSE compacted)}
+    /\ UNCHANGED <<record, saved, floor, saveBelow, compacted, limit, maintainedAt>>
 
 (* The operator may have changed the limit. *)
-Restart(told) ==
-    /\ limit' = told
-    /\ before' = FloorFor(told \div 2)
-    /\ passed' = Revision
-    /\ UNCHANGED <<record, replaced, saved, floor, start>>
+Restart(newLimit) ==
+    /\ limit' = newLimit
+    /\ saveBelow' = FloorFor(newLimit \div 2)
+    /\ maintainedAt' = Revision
+    /\ UNCHANGED <<record, replaced, saved, floor, compacted>>
 
 Next ==
-    \/ \E made \in {0, Newest, Revision + 1} : Write(made)
+    \/ \E modRevision \in {0, Newest, Revision + 1} : Write(modRevision)
     \/ Maintain
     \/ Sweep
-    \/ \E told \in Limits : Restart(told)
+    \/ \E newLimit \in Limits : Restart(newLimit)
 
 Spec == Init /\ [][Next]_vars
 
 ------------------------------------------------------------------------------
-After(q) == {r \in replaced : r.by > q}
-First(q) == CHOOSE r \in After(q) : \A other \in After(q) : r.by <= other.by
+ReplacedAfter(q) == {r \in replaced : r.replacedAt > q}
+FirstReplacedAfter(q) == CHOOSE r \in ReplacedAfter(q) : \A other \in ReplacedAfter(q) : r.replacedAt <= other.replacedAt
 
 (* What a read at a revision finds, by the history or the present record. *)
-Found(q) == IF After(q) # {} THEN (IF First(q).made <= q THEN First(q).made ELSE 0) ELSE IF Newest <= q THEN Newest ELSE 0
-HasValue(q) == After(q) = {} \/ First(q).made > q \/ First(q).made >= floor \/ First(q).by \in saved
+ReadAt(q) ==
+    IF ReplacedAfter(q) # {} THEN (IF FirstReplacedAfter(q).modRevision <= q THEN FirstReplacedAfter(q).modRevision ELSE 0)
+    ELSE IF Newest <= q THEN Newest ELSE 0
+HasValue(q) ==
+    ReplacedAfter(q) = {} \/ FirstReplacedAfter(q).modRevision > q
+    \/ FirstReplacedAfter(q).modRevision >= floor \/ FirstReplacedAfter(q).replacedAt \in saved
 
 Readable == {q \in 0..Revision : q >= Oldest}
 
-TypeOK == floor \in 0..MaxRevision + 1 /\ start <= MaxRevision + 1
+TypeOK == floor \in 0..MaxRevision + 1 /\ compacted <= MaxRevision + 1
 
 (* An earlier revision is refused or shown as it was. *)
-AsItWas == \A q \in Readable : Found(q) = record[q]
+ReadsMatchHistory == \A q \in Readable : ReadAt(q) = record[q]
 NothingMissing == \A q \in Readable : HasValue(q)
 =============================================================================

@@ -12,86 +12,86 @@ CONSTANTS
 
 VARIABLES
     now,
-    exists,   \* the lease and its key, after the last command of the log
-    term,     \* of the present leader
-    leads,    \* node -> the term in which it believes to lead; 0: it does not
-    began,    \* node -> when it last gave the lease its full time, in that term
-    ending,   \* node -> it has proposed to end the lease, and renews it no more
-    proposed, \* terms of the leaders that have proposed to end the lease
-    answers,  \* renewals that are on their way back to the holder: when it has asked
-    relies    \* until when the holder relies on the lease
+    exists,        \* the lease and its key, after the last command of the log
+    term,          \* of the present leader
+    leaderTerm,    \* node -> the term in which it believes to lead; 0: it does not
+    renewedAt,     \* node -> when it last gave the lease its full time, in that term
+    isRevoking,    \* node -> it has proposed to end the lease, and renews it no more
+    proposed,      \* terms of the leaders that have proposed to end the lease
+    responses,     \* renewals that are on their way back to the holder: when it has asked
+    holderDeadline \* until when the holder relies on the lease
 
-vars == <<now, exists, term, leads, began, ending, proposed, answers, relies>>
+vars == <<now, exists, term, leaderTerm, renewedAt, isRevoking, proposed, responses, holderDeadline>>
 
 Init ==
     /\ now = 0
     /\ exists = TRUE
     /\ term = 1
-    /\ leads = [n \in Nodes |-> IF n = 1 THEN 1 ELSE 0]
-    /\ began = [n \in Nodes |-> 0]
-    /\ ending = [n \in Nodes |-> FALSE]
+    /\ leaderTerm = [n \in Nodes |-> IF n = 1 THEN 1 ELSE 0]
+    /\ renewedAt = [n \in Nodes |-> 0]
+    /\ isRevoking = [n \in Nodes |-> FALSE]
     /\ proposed = {}
-    /\ answers = {}
-    /\ relies = Ttl
+    /\ responses = {}
+    /\ holderDeadline = Ttl
 
-Pass ==
+Tick ==
     /\ now < MaxTime
     /\ now' = now + 1
-    /\ UNCHANGED <<exists, term, leads, began, ending, proposed, answers, relies>>
+    /\ UNCHANGED <<exists, term, leaderTerm, renewedAt, isRevoking, proposed, responses, holderDeadline>>
 
 (* A new leader gives every lease its full time, because it does not know when it was renewed. *)
 Elect(n) ==
     /\ term < MaxTerm
-    /\ leads[n] # term
+    /\ leaderTerm[n] # term
     /\ term' = term + 1
-    /\ leads' = [leads EXCEPT ![n] = term + 1]
-    /\ began' = [began EXCEPT ![n] = IF Broken = "counts-from-the-beginning" THEN 0 ELSE now]
-    /\ ending' = [ending EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<now, exists, proposed, answers, relies>>
+    /\ leaderTerm' = [leaderTerm EXCEPT ![n] = term + 1]
+    /\ renewedAt' = [renewedAt EXCEPT ![n] = IF Broken = "counts-from-the-beginning" THEN 0 ELSE now]
+    /\ isRevoking' = [isRevoking EXCEPT ![n] = FALSE]
+    /\ UNCHANGED <<now, exists, proposed, responses, holderDeadline>>
 
-Notice(n) ==
-    /\ leads[n] # 0
-    /\ leads[n] # term
-    /\ leads' = [leads EXCEPT ![n] = 0]
-    /\ UNCHANGED <<now, exists, term, began, ending, proposed, answers, relies>>
+StepDown(n) ==
+    /\ leaderTerm[n] # 0
+    /\ leaderTerm[n] # term
+    /\ leaderTerm' = [leaderTerm EXCEPT ![n] = 0]
+    /\ UNCHANGED <<now, exists, term, renewedAt, isRevoking, proposed, responses, holderDeadline>>
 
 (* The node asks a majority whether it still leads before it answers. *)
 Renew(n) ==
     /\ exists
-    /\ leads[n] # 0
-    /\ leads[n] = term \/ Broken = "does-not-ask-a-majority"
-    /\ ~ending[n] \/ Broken = "renews-what-it-ends"
-    /\ began' = [began EXCEPT ![n] = now]
-    /\ answers' = answers \union {now}
-    /\ UNCHANGED <<now, exists, term, leads, ending, proposed, relies>>
+    /\ leaderTerm[n] # 0
+    /\ leaderTerm[n] = term \/ Broken = "does-not-ask-a-majority"
+    /\ ~isRevoking[n] \/ Broken = "renews-what-it-ends"
+    /\ renewedAt' = [renewedAt EXCEPT ![n] = now]
+    /\ responses' = responses \union {now}
+    /\ UNCHANGED <<now, exists, term, leaderTerm, isRevoking, proposed, holderDeadline>>
 
-Receive(asked) ==
-    /\ asked \in answers
-    /\ answers' = answers \ {asked}
-    /\ relies' = IF asked + Ttl > relies THEN asked + Ttl ELSE relies
-    /\ UNCHANGED <<now, exists, term, leads, began, ending, proposed>>
+Receive(sentAt) ==
+    /\ sentAt \in responses
+    /\ responses' = responses \ {sentAt}
+    /\ holderDeadline' = IF sentAt + Ttl > holderDeadline THEN sentAt + Ttl ELSE holderDeadline
+    /\ UNCHANGED <<now, exists, term, leaderTerm, renewedAt, isRevoking, proposed>>
 
-Propose(n) ==
+ProposeRevoke(n) ==
     /\ exists
-    /\ leads[n] # 0
-    /\ ~ending[n]
-    /\ now >= began[n] + Ttl
-    /\ ending' = [ending EXCEPT ![n] = TRUE]
-    /\ proposed' = proposed \union {leads[n]}
-    /\ UNCHANGED <<now, exists, term, leads, began, answers, relies>>
+    /\ leaderTerm[n] # 0
+    /\ ~isRevoking[n]
+    /\ now >= renewedAt[n] + Ttl
+    /\ isRevoking' = [isRevoking EXCEPT ![n] = TRUE]
+    /\ proposed' = proposed \union {leaderTerm[n]}
+    /\ UNCHANGED <<now, exists, term, leaderTerm, renewedAt, responses, holderDeadline>>
 
 (* The command has an effect only in the term of the leader that has counted the time. *)
-End(t) ==
+ApplyRevoke(t) ==
     /\ t \in proposed
     /\ proposed' = proposed \ {t}
     /\ exists' = (exists /\ t # term /\ Broken # "ends-leases-of-later-terms")
-    /\ UNCHANGED <<now, term, leads, began, ending, answers, relies>>
+    /\ UNCHANGED <<now, term, leaderTerm, renewedAt, isRevoking, responses, holderDeadline>>
 
 Next ==
-    \/ Pass
-    \/ \E n \in Nodes : Elect(n) \/ Notice(n) \/ Renew(n) \/ Propose(n)
-    \/ \E asked \in answers : Receive(asked)
-    \/ \E t \in proposed : End(t)
+    \/ Tick
+    \/ \E n \in Nodes : Elect(n) \/ StepDown(n) \/ Renew(n) \/ ProposeRevoke(n)
+    \/ \E sentAt \in responses : Receive(sentAt)
+    \/ \E t \in proposed : ApplyRevoke(t)
 
 Spec == Init /\ [][Next]_vars
 
@@ -99,8 +99,8 @@ Spec == Init /\ [][Next]_vars
 TypeOK ==
     /\ now \in 0..MaxTime
     /\ proposed \subseteq 1..MaxTerm
-    /\ \A n \in Nodes : leads[n] \in 0..term
+    /\ \A n \in Nodes : leaderTerm[n] \in 0..term
 
 (* No lease ends before its holder could know. *)
-NeverEarly == exists \/ now >= relies
+NoEarlyExpiry == exists \/ now >= holderDeadline
 =============================================================================

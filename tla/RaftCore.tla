@@ -4,25 +4,25 @@
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
-    Nodes,      \* numbers from 1 on
-    Voters,     \* the members at the beginning; the other nodes have an empty disk and know no members
-    MaxChanges, \* most changes of the membership in a log
-    MaxTerm,    \* no election beyond this term
-    MaxLog,     \* no entry beyond this index
-    First,      \* who leads term 1 at the beginning; 0: nobody
-    MaxInFlight,\* most entries that a follower has been sent and has not acknowledged
-    Broken      \* what is done wrong; "nothing" is the system
+    Nodes,       \* numbers from 1 on
+    Voters,      \* the members at the beginning; the other nodes have an empty disk and know no members
+    MaxChanges,  \* most changes of the membership in a log
+    MaxTerm,     \* no election beyond this term
+    MaxLog,      \* no entry beyond this index
+    FirstLeader, \* who leads term 1 at the beginning; 0: nobody
+    MaxInFlight, \* most entries that a follower has been sent and has not acknowledged
+    Broken       \* what is done wrong; "nothing" is the system
 
 VARIABLES
-    node,       \* id -> what that node's core knows, see NewNode
-    disk,       \* id -> the entries that survive a crash
-    writing,    \* id -> the write to the log that runs: [entries, isCurrent]; isCurrent: the log was not truncated since it began
-    net,        \* messages that may still arrive
-    winners,    \* term -> who has led it
-    kept,       \* the entries that were acknowledged to clients
-    alarm       \* a node was told that its committed entries are wrong
+    node,         \* id -> what that node's core knows, see NewNode
+    disk,         \* id -> the entries that survive a crash
+    writing,      \* id -> the write to the log that runs: [entries, isCurrent]; isCurrent: the log was not truncated since it began
+    net,          \* messages that may still arrive
+    leadersOf,    \* term -> who has led it
+    acknowledged, \* the entries that were acknowledged to clients
+    alarm         \* a node was told that its committed entries are wrong
 
-vars == <<node, disk, writing, net, winners, kept, alarm>>
+vars == <<node, disk, writing, net, leadersOf, acknowledged, alarm>>
 
 Terms == 1..MaxTerm
 Min(a, b) == IF a < b THEN a ELSE b
@@ -38,21 +38,22 @@ HaveSameTerms(a, b, length) == \A i \in 1..length : i <= Len(a) /\ i <= Len(b) /
 (* Members. A node uses the newest membership of its log, committed or not. *)
 
 NoMembers == [voters |-> {}, learners |-> {}]
-All(members) == members.voters \union members.learners
+AllMembers(members) == members.voters \union members.learners
 Changes(log) == {i \in 1..Len(log) : log[i].members # NoMembers}
-Latest(indexes) == IF indexes = {} THEN 0 ELSE CHOOSE i \in indexes : \A j \in indexes : j <= i
+MaxIndex(indexes) == IF indexes = {} THEN 0 ELSE CHOOSE i \in indexes : \A j \in indexes : j <= i
 
 MembersAt(n, log, index) ==
-    LET change == Latest({i \in Changes(log) : i <= index})
+    LET change == MaxIndex({i \in Changes(log) : i <= index})
     IN IF change > 0 THEN log[change].members ELSE IF n \in Voters THEN [voters |-> Voters, learners |-> {}] ELSE NoMembers
 
 Members(n, s) == MembersAt(n, s.log, Len(s.log))
 (* Before an uncommitted change, which may need the vote of a node that it removes. *)
-Former(n, s) == LET change == Latest(Changes(s.log)) IN IF change > s.commit THEN MembersAt(n, s.log, change - 1) ELSE Members(n, s)
-IsMajorityOf(some, voters) == 2 * Cardinality(some \intersect voters) > Cardinality(voters)
+PreviousMembers(n, s) ==
+    LET change == MaxIndex(Changes(s.log)) IN IF change > s.commit THEN MembersAt(n, s.log, change - 1) ELSE Members(n, s)
+IsMajorityOf(nodes, voters) == 2 * Cardinality(nodes \intersect voters) > Cardinality(voters)
 
 NoWrite == [entries |-> <<>>, isCurrent |-> FALSE]
-NoProgress == [m \in Nodes |-> [match |-> 0, next |-> 0, state |-> "none", told |-> 0, isMember |-> FALSE]]
+NoProgress == [m \in Nodes |-> [match |-> 0, next |-> 0, state |-> "none", sentCommit |-> 0, isMember |-> FALSE]]
 
 (* An entry has the term of the leader that appended it, and the members that it brings. progress: what a leader knows of the others. matched: the log equals that of the leader of this term up to there. *)
 NewNode(term, vote, log) ==
@@ -60,46 +61,48 @@ NewNode(term, vote, log) ==
 
 Elected(n) ==
     IF n \notin Voters THEN NewNode(0, 0, <<>>)
-    ELSE IF n # First THEN [NewNode(1, First, <<>>) EXCEPT !.leader = First]
-    ELSE [NewNode(1, First, <<>>) EXCEPT !.leader = First, !.role = "leader",
+    ELSE IF n # FirstLeader THEN [NewNode(1, FirstLeader, <<>>) EXCEPT !.leader = FirstLeader]
+    ELSE [NewNode(1, FirstLeader, <<>>) EXCEPT !.leader = FirstLeader, !.role = "leader",
           !.progress = [m \in Nodes |-> IF m = n \/ m \notin Voters THEN NoProgress[m] ELSE [NoProgress[m] EXCEPT !.next = 1, !.state = "replicate"]]]
 
 Init ==
-    /\ node = [n \in Nodes |-> IF First = 0 THEN NewNode(0, 0, <<>>) ELSE Elected(n)]
+    /\ node = [n \in Nodes |-> IF FirstLeader = 0 THEN NewNode(0, 0, <<>>) ELSE Elected(n)]
     /\ disk = [n \in Nodes |-> <<>>]
     /\ writing = [n \in Nodes |-> NoWrite]
     /\ net = {}
-    /\ winners = [t \in Terms |-> IF t = 1 THEN {First} \ {0} ELSE {}]
-    /\ kept = <<>>
+    /\ leadersOf = [t \in Terms |-> IF t = 1 THEN {FirstLeader} \ {0} ELSE {}]
+    /\ acknowledged = <<>>
     /\ alarm = FALSE
 
 ------------------------------------------------------------------------------
 (* What a leader sends: RaftCore.Leading.cs, Replicate. One entry a message. *)
 
-HasRoom(p) == p.state = "probe" \/ p.next - p.match <= MaxInFlight
+CanSend(p) == p.state = "probe" \/ p.next - p.match <= MaxInFlight
 
 IsDue(s, p) ==
     \/ p.state = "probe"
-    \/ p.state = "replicate" /\ ((p.next <= Len(s.log) /\ HasRoom(p)) \/ p.told < Min(s.commit, p.next - 1))
+    \/ p.state = "replicate" /\ ((p.next <= Len(s.log) /\ CanSend(p)) \/ p.sentCommit < Min(s.commit, p.next - 1))
 
-RECURSIVE Flow(_, _, _, _, _)
-Flow(s, n, to, p, sent) ==
+RECURSIVE SendAppends(_, _, _, _, _)
+SendAppends(s, n, to, p, sent) ==
     IF ~IsDue(s, p) THEN [progress |-> p, sent |-> sent]
     ELSE LET previous == p.next - 1
-             last == IF HasRoom(p) THEN Min(Len(s.log), previous + 1) ELSE previous
+             last == IF CanSend(p) THEN Min(Len(s.log), previous + 1) ELSE previous
              message == [kind |-> "append", from |-> n, to |-> to, term |-> s.term, index |-> previous, logTerm |-> TermAt(s.log, previous),
                          entries |-> SubSeq(s.log, p.next, last), commit |-> s.commit]
-             told == [p EXCEPT !.told = Min(s.commit, last)]
-         IN Flow(s, n, to, IF p.state = "probe" THEN [told EXCEPT !.state = "probe-sent"] ELSE [told EXCEPT !.next = last + 1], sent \union {message})
+             updated == [p EXCEPT !.sentCommit = Min(s.commit, last)]
+         IN SendAppends(s, n, to, IF p.state = "probe" THEN [updated EXCEPT !.state = "probe-sent"] ELSE [updated EXCEPT !.next = last + 1],
+                        sent \union {message})
 
 (* What follows from every step: a leader sends what is due. *)
-Sending(s, n, sent) ==
+WithAppends(s, n, sent) ==
     IF s.role # "leader" THEN [state |-> s, sent |-> sent]
-    ELSE LET flows == [m \in Nodes |-> IF m = n THEN [progress |-> s.progress[m], sent |-> {}] ELSE Flow(s, n, m, s.progress[m], {})]
+    ELSE LET flows == [m \in Nodes |-> IF m = n THEN [progress |-> s.progress[m], sent |-> {}] ELSE SendAppends(s, n, m, s.progress[m], {})]
          IN [state |-> [s EXCEPT !.progress = [m \in Nodes |-> flows[m].progress]], sent |-> sent \union UNION {flows[m].sent : m \in Nodes}]
 
-(* A message of a former term says only that the receiver's term is greater, which HearTerm covers. A candidate cannot get a vote that was given, and a reply to a node that does not ask says nothing. *)
-Matters(m, state) ==
+(* A message of a former term says only that the receiver's term is greater, which UpdateTerm covers. A candidate cannot get a
+   vote that was given, and a reply to a node that does not ask says nothing. *)
+IsRelevant(m, state) ==
     /\ m.term >= state[m.to].term
     /\ m.kind = "vote" => m.term > state[m.to].term \/ state[m.to].vote = 0
     /\ m.kind = "vote-reply" => state[m.to].role = "candidate" /\ m.from \notin state[m.to].votes
@@ -107,93 +110,98 @@ Matters(m, state) ==
 
 (* Node n goes over to state s and sends messages. A message that was delivered can come again. *)
 Step(n, s, sent) ==
-    LET result == Sending(s, n, sent) IN
+    LET result == WithAppends(s, n, sent) IN
     /\ node' = [node EXCEPT ![n] = result.state]
-    /\ net' = {m \in net \union result.sent : Matters(m, node')}
-    /\ winners' = IF s.role = "leader" THEN [winners EXCEPT ![s.term] = winners[s.term] \union {n}] ELSE winners
-    /\ kept' = IF "leader" \in {node[n].role, s.role} /\ s.commit > Len(kept) THEN Prefix(s.log, s.commit) ELSE kept
+    /\ net' = {m \in net \union result.sent : IsRelevant(m, node')}
+    /\ leadersOf' = IF s.role = "leader" THEN [leadersOf EXCEPT ![s.term] = leadersOf[s.term] \union {n}] ELSE leadersOf
+    /\ acknowledged' = IF "leader" \in {node[n].role, s.role} /\ s.commit > Len(acknowledged) THEN Prefix(s.log, s.commit) ELSE acknowledged
 
 ------------------------------------------------------------------------------
 (* Elections. A pre-vote decides only who stands when, so it is left out: a node stands as if its leader had asked it to. *)
 
-Follow(s, leader) == [s EXCEPT !.role = "follower", !.leader = leader, !.votes = {}, !.progress = NoProgress]
-BeginTerm(s, term, vote) == [Follow(s, 0) EXCEPT !.term = term, !.vote = vote, !.matched = 0]
+BecomeFollower(s, leader) == [s EXCEPT !.role = "follower", !.leader = leader, !.votes = {}, !.progress = NoProgress]
+BeginTerm(s, term, vote) == [BecomeFollower(s, 0) EXCEPT !.term = term, !.vote = vote, !.matched = 0]
 
 (* What a leader knows of members that stay is kept. *)
-Track(n, s) ==
-    LET new == [match |-> 0, next |-> Len(s.log) + 1, state |-> "probe", told |-> 0, isMember |-> FALSE]
-    IN [s EXCEPT !.progress = [m \in Nodes |-> IF m = n \/ m \notin All(Members(n, s)) THEN NoProgress[m] ELSE IF s.progress[m].state = "none" THEN new ELSE s.progress[m]]]
+TrackMembers(n, s) ==
+    LET new == [match |-> 0, next |-> Len(s.log) + 1, state |-> "probe", sentCommit |-> 0, isMember |-> FALSE]
+    IN [s EXCEPT !.progress = [m \in Nodes |-> IF m = n \/ m \notin AllMembers(Members(n, s)) THEN NoProgress[m]
+            ELSE IF s.progress[m].state = "none" THEN new ELSE s.progress[m]]]
 
-Count(n, s, votes) ==
-    IF IsMajorityOf(votes, Members(n, s).voters) THEN Track(n, [s EXCEPT !.role = "leader", !.leader = n, !.votes = {}, !.progress = NoProgress])
+TallyVotes(n, s, votes) ==
+    IF IsMajorityOf(votes, Members(n, s).voters)
+    THEN TrackMembers(n, [s EXCEPT !.role = "leader", !.leader = n, !.votes = {}, !.progress = NoProgress])
     ELSE [s EXCEPT !.votes = votes]
 
-Stand(n) ==
+Campaign(n) ==
     /\ node[n].role # "leader"
     /\ node[n].term < MaxTerm
-    /\ n \in Members(n, node[n]).voters \union Former(n, node[n]).voters
+    /\ n \in Members(n, node[n]).voters \union PreviousMembers(n, node[n]).voters
     /\ LET s == [BeginTerm(node[n], node[n].term + 1, n) EXCEPT !.role = "candidate"]
-           asked == Members(n, s).voters \ {n}
-       IN Step(n, Count(n, s, {n}), {[kind |-> "vote", from |-> n, to |-> m, term |-> s.term, index |-> Len(s.log), logTerm |-> LastTerm(s.log)] : m \in asked})
+           recipients == Members(n, s).voters \ {n}
+       IN Step(n, TallyVotes(n, s, {n}),
+            {[kind |-> "vote", from |-> n, to |-> m, term |-> s.term, index |-> Len(s.log), logTerm |-> LastTerm(s.log)] : m \in recipients})
     /\ UNCHANGED <<disk, writing, alarm>>
 
 (* Any message tells its sender's term. *)
-HearTerm(n, m) ==
+UpdateTerm(n, m) ==
     /\ node[n].term < node[m].term
     /\ Step(n, BeginTerm(node[n], node[m].term, 0), {})
     /\ UNCHANGED <<disk, writing, alarm>>
 
-IsAsNew(m, log) == m.logTerm > LastTerm(log) \/ (m.logTerm = LastTerm(log) /\ m.index >= Len(log))
+IsUpToDate(m, log) == m.logTerm > LastTerm(log) \/ (m.logTerm = LastTerm(log) /\ m.index >= Len(log))
 
 OnVote(n, s, m) ==
-    /\ IF s.vote \in {0, m.from} /\ IsAsNew(m, s.log) /\ n \in All(Members(n, s)) \union All(Former(n, s))
-       THEN Step(n, [Follow(s, s.leader) EXCEPT !.vote = m.from], {[kind |-> "vote-reply", from |-> n, to |-> m.from, term |-> s.term]})
+    /\ IF s.vote \in {0, m.from} /\ IsUpToDate(m, s.log) /\ n \in AllMembers(Members(n, s)) \union AllMembers(PreviousMembers(n, s))
+       THEN Step(n, [BecomeFollower(s, s.leader) EXCEPT !.vote = m.from],
+                 {[kind |-> "vote-reply", from |-> n, to |-> m.from, term |-> s.term]})
        ELSE Step(n, s, {})
     /\ UNCHANGED <<disk, writing, alarm>>
 
 OnVoteReply(n, s, m) ==
     /\ s.role = "candidate"
-    /\ Step(n, Count(n, s, s.votes \union {m.from}), {})
+    /\ Step(n, TallyVotes(n, s, s.votes \union {m.from}), {})
     /\ UNCHANGED <<disk, writing, alarm>>
 
 ------------------------------------------------------------------------------
 (* Followers: RaftCore.Following.cs. *)
 
-Accept(s, leader) ==
+AcceptLeader(s, leader) ==
     LET voted == IF s.vote = 0 THEN [s EXCEPT !.vote = leader] ELSE s
-    IN IF s.role # "follower" \/ s.leader # leader THEN Follow(voted, leader) ELSE voted
+    IN IF s.role # "follower" \/ s.leader # leader THEN BecomeFollower(voted, leader) ELSE voted
 
 Acknowledgement(n, s) ==
-    {[kind |-> "append-reply", from |-> n, to |-> s.leader, term |-> s.term, isGranted |-> TRUE, isMember |-> n \in All(Members(n, s)),
+    {[kind |-> "append-reply", from |-> n, to |-> s.leader, term |-> s.term, isGranted |-> TRUE,
+      isMember |-> n \in AllMembers(Members(n, s)),
       index |-> IF Broken = "acknowledges-before-the-sync" THEN s.matched ELSE Min(s.matched, s.durable), commit |-> 0]}
 
-Refusal(n, s, m, continueAfter) ==
+Rejection(n, s, m, continueAfter) ==
     {[kind |-> "append-reply", from |-> n, to |-> m.from, term |-> s.term, isGranted |-> FALSE, isMember |-> FALSE, index |-> m.index, commit |-> continueAfter]}
 
 Contradicts(s, m) ==
     \E i \in m.index..Min(m.index + Len(m.entries), s.commit) : TermAt(s.log, i) # (IF i = m.index THEN m.logTerm ELSE m.entries[i - m.index].term)
 
 OnAppend(n, former, m) ==
-    LET s == Accept(former, m.from)
+    LET s == AcceptLeader(former, m.from)
         end == Max(m.index + Len(m.entries), s.commit)
         known == Cardinality({i \in 1..Len(m.entries) : m.index + i <= Len(s.log) /\ HaveSameTerms(SubSeq(s.log, m.index + 1, m.index + i), m.entries, i)})
         isKnown == known = Len(m.entries)
-        isCut == ~isKnown /\ m.index + known < Len(s.log)
+        truncates == ~isKnown /\ m.index + known < Len(s.log)
         log == IF isKnown THEN s.log ELSE Prefix(s.log, m.index) \o m.entries
-        taken == [s EXCEPT !.log = log,
-                           !.durable = IF isCut THEN Min(s.durable, m.index + known) ELSE s.durable,
-                           !.matched = Max(s.matched, end),
-                           !.commit = Max(s.commit, Min(m.commit, end))]
-        isAcknowledged == taken.durable >= taken.matched \/ Broken = "acknowledges-before-the-sync"
+        appended == [s EXCEPT !.log = log,
+                              !.durable = IF truncates THEN Min(s.durable, m.index + known) ELSE s.durable,
+                              !.matched = Max(s.matched, end),
+                              !.commit = Max(s.commit, Min(m.commit, end))]
+        isAcknowledged == appended.durable >= appended.matched \/ Broken = "acknowledges-before-the-sync"
     IN
     /\ UNCHANGED disk
     /\ CASE Contradicts(s, m) -> alarm' = TRUE /\ Step(n, s, {}) /\ UNCHANGED writing
-         [] m.index > Len(s.log) -> Step(n, s, Refusal(n, s, m, Len(s.log))) /\ UNCHANGED <<writing, alarm>>
+         [] m.index > Len(s.log) -> Step(n, s, Rejection(n, s, m, Len(s.log))) /\ UNCHANGED <<writing, alarm>>
          [] m.index > s.commit /\ m.index <= Len(s.log) /\ TermAt(s.log, m.index) # m.logTerm ->
-               Step(n, s, Refusal(n, s, m, Max(s.commit, s.matched))) /\ UNCHANGED <<writing, alarm>>
+               Step(n, s, Rejection(n, s, m, Max(s.commit, s.matched))) /\ UNCHANGED <<writing, alarm>>
          [] OTHER ->
-               /\ Step(n, taken, IF isAcknowledged THEN Acknowledgement(n, taken) ELSE {})
-               /\ writing' = IF isCut THEN [writing EXCEPT ![n].isCurrent = FALSE] ELSE writing
+               /\ Step(n, appended, IF isAcknowledged THEN Acknowledgement(n, appended) ELSE {})
+               /\ writing' = IF truncates THEN [writing EXCEPT ![n].isCurrent = FALSE] ELSE writing
                /\ UNCHANGED alarm
 
 ------------------------------------------------------------------------------
@@ -208,8 +216,8 @@ Propose(n) ==
 (* One voter at a time, which was a learner before and has all committed entries; and not before the leader has committed an entry of its own. *)
 ProposeMembers(n) ==
     LET s == node[n]
-        present == Members(n, s)
-        change == Latest(Changes(s.log))
+        current == Members(n, s)
+        change == MaxIndex(Changes(s.log))
     IN
     /\ s.role = "leader"
     /\ Len(s.log) < MaxLog
@@ -218,58 +226,61 @@ ProposeMembers(n) ==
     /\ change <= s.commit
     /\ \E voters \in (SUBSET Nodes) \ {{}} : \E learners \in SUBSET (Nodes \ voters) :
         LET next == [voters |-> voters, learners |-> learners]
-            added == voters \ present.voters
+            added == voters \ current.voters
         IN
-        /\ next # present
-        /\ Cardinality(added) + Cardinality(present.voters \ voters) <= 1
-        /\ added \subseteq present.learners
+        /\ next # current
+        /\ Cardinality(added) + Cardinality(current.voters \ voters) <= 1
+        /\ added \subseteq current.learners
         /\ \A m \in added : m # n /\ s.progress[m].match >= s.commit
-        /\ Step(n, Track(n, [s EXCEPT !.log = Append(s.log, [term |-> s.term, members |-> next])]), {})
+        /\ Step(n, TrackMembers(n, [s EXCEPT !.log = Append(s.log, [term |-> s.term, members |-> next])]), {})
     /\ UNCHANGED <<disk, writing, alarm>>
 
-Holds(n, s, m, index) == IF m # n THEN s.progress[m].isMember /\ s.progress[m].match >= index ELSE s.durable >= index \/ Broken = "counts-its-own-log-before-the-sync"
+HasReplicated(n, s, m, index) ==
+    IF m # n THEN s.progress[m].isMember /\ s.progress[m].match >= index
+    ELSE s.durable >= index \/ Broken = "counts-its-own-log-before-the-sync"
 
 (* The leader's next state, and what it says when it has committed its own removal. *)
 AdvanceCommit(n, s) ==
-    LET held == {i \in (s.commit + 1)..Len(s.log) : IsMajorityOf({m \in Nodes : Holds(n, s, m, i)}, Members(n, s).voters)}
-        index == Latest(held)
-        isRemoved == index >= Latest(Changes(s.log)) /\ n \notin Members(n, s).voters
+    LET replicated == {i \in (s.commit + 1)..Len(s.log) : IsMajorityOf({m \in Nodes : HasReplicated(n, s, m, i)}, Members(n, s).voters)}
+        index == MaxIndex(replicated)
+        isRemoved == index >= MaxIndex(Changes(s.log)) /\ n \notin Members(n, s).voters
         committed == [s EXCEPT !.commit = index]
     IN IF index = 0 \/ TermAt(s.log, index) # s.term THEN [state |-> s, sent |-> {}]
        ELSE IF ~isRemoved THEN [state |-> committed, sent |-> {}]
-       ELSE [state |-> Follow(committed, 0), sent |-> {[kind |-> "not-leading", from |-> n, to |-> m, term |-> s.term] : m \in All(Members(n, s)) \ {n}}]
+       ELSE [state |-> BecomeFollower(committed, 0),
+             sent |-> {[kind |-> "not-leading", from |-> n, to |-> m, term |-> s.term] : m \in AllMembers(Members(n, s)) \ {n}}]
 
 Advance(p, index) ==
     IF index < p.match THEN p
     ELSE IF p.state = "replicate" THEN [p EXCEPT !.match = index, !.next = Max(p.next, index + 1)]
     ELSE [p EXCEPT !.match = index, !.next = index + 1, !.state = "replicate"]
 
-StepBack(p, m) ==
+DecrementNext(p, m) ==
     IF (p.state = "probe-sent" /\ m.index = p.next - 1) \/ (p.state = "replicate" /\ m.index > p.match)
     THEN [p EXCEPT !.match = Min(p.match, m.commit), !.next = m.commit + 1, !.state = "probe"]
     ELSE p
 
 (* Whether a member that holds nothing is one makes no difference. *)
-Learn(p, m) ==
-    LET moved == IF m.isGranted THEN Advance(p, m.index) ELSE StepBack(p, m)
+UpdateProgress(p, m) ==
+    LET moved == IF m.isGranted THEN Advance(p, m.index) ELSE DecrementNext(p, m)
     IN [moved EXCEPT !.isMember = moved.match > 0 /\ (IF m.isGranted THEN m.isMember ELSE p.isMember)]
 
 OnAppendReply(n, s, m) ==
-    LET result == AdvanceCommit(n, [s EXCEPT !.progress[m.from] = Learn(s.progress[m.from], m)]) IN
+    LET result == AdvanceCommit(n, [s EXCEPT !.progress[m.from] = UpdateProgress(s.progress[m.from], m)]) IN
     /\ s.role = "leader"
     /\ s.progress[m.from].state # "none"
     /\ Step(n, result.state, result.sent)
     /\ UNCHANGED <<disk, writing, alarm>>
 
 OnNotLeading(n, s, m) ==
-    /\ Step(n, IF s.leader = m.from THEN Follow(s, 0) ELSE s, {})
+    /\ Step(n, IF s.leader = m.from THEN BecomeFollower(s, 0) ELSE s, {})
     /\ UNCHANGED <<disk, writing, alarm>>
 
 (* Messages may have been lost with the connection. *)
 Reconnect(n, m) ==
     /\ node[n].role = "leader"
     /\ node[n].progress[m].state # "none"
-    /\ Step(n, [node[n] EXCEPT !.progress[m] = [@ EXCEPT !.next = node[n].progress[m].match + 1, !.state = "probe", !.told = 0]], {})
+    /\ Step(n, [node[n] EXCEPT !.progress[m] = [@ EXCEPT !.next = node[n].progress[m].match + 1, !.state = "probe", !.sentCommit = 0]], {})
     /\ UNCHANGED <<disk, writing, alarm>>
 
 ------------------------------------------------------------------------------
@@ -279,18 +290,18 @@ BeginWrite(n) ==
     /\ writing[n] = NoWrite
     /\ node[n].durable < Len(node[n].log)
     /\ writing' = [writing EXCEPT ![n] = [entries |-> node[n].log, isCurrent |-> TRUE]]
-    /\ UNCHANGED <<node, disk, net, winners, kept, alarm>>
+    /\ UNCHANGED <<node, disk, net, leadersOf, acknowledged, alarm>>
 
 EndWrite(n) ==
     LET s == node[n]
         length == Len(writing[n].entries)
-        isNews == writing[n].isCurrent /\ length > s.durable
+        advances == writing[n].isCurrent /\ length > s.durable
         synced == [s EXCEPT !.durable = length]
     IN
     /\ writing[n] # NoWrite
     /\ disk' = [disk EXCEPT ![n] = writing[n].entries]
     /\ writing' = [writing EXCEPT ![n] = NoWrite]
-    /\ IF ~isNews THEN Step(n, s, {})
+    /\ IF ~advances THEN Step(n, s, {})
        ELSE IF s.role = "leader" THEN LET result == AdvanceCommit(n, synced) IN Step(n, result.state, result.sent)
        ELSE Step(n, synced, IF s.leader # 0 /\ s.matched > 0 THEN Acknowledgement(n, synced) ELSE {})
     /\ UNCHANGED alarm
@@ -313,8 +324,8 @@ Deliver(m) ==
          [] m.kind = "not-leading" -> OnNotLeading(n, s, m)
 
 Next ==
-    \/ \E n \in Nodes : Stand(n) \/ Propose(n) \/ ProposeMembers(n) \/ BeginWrite(n) \/ EndWrite(n) \/ Crash(n)
-    \/ \E n, m \in Nodes : HearTerm(n, m) \/ Reconnect(n, m)
+    \/ \E n \in Nodes : Campaign(n) \/ Propose(n) \/ ProposeMembers(n) \/ BeginWrite(n) \/ EndWrite(n) \/ Crash(n)
+    \/ \E n, m \in Nodes : UpdateTerm(n, m) \/ Reconnect(n, m)
     \/ \E m \in net : Deliver(m)
 
 Spec == Init /\ [][Next]_vars
@@ -322,16 +333,18 @@ Spec == Init /\ [][Next]_vars
 ------------------------------------------------------------------------------
 (* As in TableRaft. *)
 
-ElectionSafety == \A t \in Terms : Cardinality(winners[t]) <= 1
+ElectionSafety == \A t \in Terms : Cardinality(leadersOf[t]) <= 1
 
 LogMatching ==
     \A a, b \in {node[n].log : n \in Nodes} : \A i \in 1..Min(Len(a), Len(b)) : a[i].term = b[i].term => Agree(a, b, i)
 
 LeaderCompleteness ==
-    \A n \in Nodes : (node[n].role = "leader" /\ \A t \in Terms : winners[t] # {} => t <= node[n].term) => IsPrefix(kept, node[n].log)
+    \A n \in Nodes :
+        (node[n].role = "leader" /\ \A t \in Terms : leadersOf[t] # {} => t <= node[n].term) => IsPrefix(acknowledged, node[n].log)
 
 StateMachineSafety ==
-    \A n \in Nodes : node[n].commit <= Len(node[n].log) /\ node[n].commit <= Len(kept) /\ Agree(node[n].log, kept, node[n].commit)
+    \A n \in Nodes :
+        node[n].commit <= Len(node[n].log) /\ node[n].commit <= Len(acknowledged) /\ Agree(node[n].log, acknowledged, node[n].commit)
 
 NoFalseAlarm == ~alarm
 =============================================================================

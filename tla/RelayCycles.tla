@@ -29,20 +29,20 @@ Choose(s, relay) ==
 
 (* A trace that returns to its first site ends the attempt. One that meets another site twice ends only that branch. *)
 Visit(path) ==
-    LET here == path[Len(path)]
-        above == IF Broken = "publishes-no-intent" THEN {upstream[here]} ELSE {upstream[here], intent[here]}
-        passed == {path[i] : i \in 2..Len(path)}
-        onward == IF Broken = "asks-only-the-candidate" THEN {} ELSE (above \ passed) \ {0}
+    LET current == path[Len(path)]
+        upstreams == IF Broken = "publishes-no-intent" THEN {upstream[current]} ELSE {upstream[current], intent[current]}
+        visited == {path[i] : i \in 2..Len(path)}
+        nextHops == IF Broken = "asks-only-the-candidate" THEN {} ELSE (upstreams \ visited) \ {0}
     IN
-    /\ IF path[1] \in above
+    /\ IF path[1] \in upstreams
        THEN /\ intent' = [intent EXCEPT ![path[1]] = 0]
             /\ traces' = {other \in traces : other[1] # path[1]}
-       ELSE /\ traces' = (traces \ {path}) \union {Append(path, next) : next \in onward}
+       ELSE /\ traces' = (traces \ {path}) \union {Append(path, next) : next \in nextHops}
             /\ UNCHANGED intent
     /\ UNCHANGED upstream
 
 (* The code takes no answer for "no cycle". It finds such a cycle later, which the simulation checks. *)
-Lose(path) ==
+DropTrace(path) ==
     /\ Broken = "promises-no-cycle-if-a-trace-is-lost"
     /\ traces' = traces \ {path}
     /\ UNCHANGED <<upstream, intent>>
@@ -57,7 +57,7 @@ Move(s) ==
 Next ==
     \/ \E s \in Sites : Move(s)
     \/ \E s \in Sites : \E relay \in Sites : Choose(s, relay)
-    \/ \E path \in traces : Visit(path) \/ Lose(path)
+    \/ \E path \in traces : Visit(path) \/ DropTrace(path)
 
 Spec == Init /\ [][Next]_vars
 

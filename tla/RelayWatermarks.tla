@@ -12,23 +12,23 @@ CONSTANTS
 VARIABLES
     revisions, \* time -> the leader site's revision; the last one is the present
     probes,    \* when each waiting probe was sent
-    answer,    \* the delta that is under way
+    response,  \* the delta that is under way
     sent,      \* the table's row, as the upstream believes that the follower has it
     row,       \* the table's row at the follower
     isTooFresh \* the follower has got a false watermark
 
-vars == <<revisions, probes, answer, sent, row, isTooFresh>>
+vars == <<revisions, probes, response, sent, row, isTooFresh>>
 
 Now == Len(revisions)
 
 (* A row with time 0 is covered by the common time. As a change, NoRow withdraws the table. *)
 NoRow == [revision |-> 0, time |-> 0]
-NoAnswer == [probe |-> 0, received |-> 0, common |-> 0, changes |-> <<>>]
+NoResponse == [probe |-> 0, received |-> 0, common |-> 0, changes |-> <<>>]
 
 Init ==
     /\ revisions = <<1>>
     /\ probes = <<>>
-    /\ answer = NoAnswer
+    /\ response = NoResponse
     /\ sent = NoRow
     /\ row = NoRow
     /\ isTooFresh = FALSE
@@ -36,12 +36,12 @@ Init ==
 Tick(written) ==
     /\ Now < MaxTime
     /\ revisions' = Append(revisions, revisions[Now] + written)
-    /\ UNCHANGED <<probes, answer, sent, row, isTooFresh>>
+    /\ UNCHANGED <<probes, response, sent, row, isTooFresh>>
 
 Probe ==
     /\ Len(probes) < MaxProbes
     /\ probes' = Append(probes, Now)
-    /\ UNCHANGED <<revisions, answer, sent, row, isTooFresh>>
+    /\ UNCHANGED <<revisions, response, sent, row, isTooFresh>>
 
 (* The row for a watermark of that time; 0: the upstream has none, or the table is fenced or of an older epoch. *)
 RowOf(time, common) ==
@@ -50,39 +50,39 @@ RowOf(time, common) ==
           time |-> IF Broken = "makes-its-own-watermarks" THEN Now
                    ELSE IF time >= common \/ Broken = "covers-a-stuck-table" THEN 0 ELSE time]
 
-Answer(probe, time, common) ==
+Respond(probe, time, common) ==
     LET next == RowOf(time, common)
         isSame == next = sent \/ (Broken = "names-only-new-revisions" /\ next.revision = sent.revision)
     IN
-    /\ answer = NoAnswer
-    /\ answer' = [probe |-> probe, received |-> Now, common |-> common, changes |-> IF isSame THEN <<>> ELSE <<next>>]
+    /\ response = NoResponse
+    /\ response' = [probe |-> probe, received |-> Now, common |-> common, changes |-> IF isSame THEN <<>> ELSE <<next>>]
     /\ sent' = next
     /\ UNCHANGED <<revisions, probes, row, isTooFresh>>
 
 (* The follower subtracts an age on the upstream's clock from a time on its own. *)
 Receive ==
-    /\ answer # NoAnswer
-    /\ LET next == IF Len(answer.changes) = 0 THEN row ELSE answer.changes[1]
-           age == answer.received - (IF next.time = 0 THEN answer.common ELSE next.time)
-           asked == IF Broken = "counts-from-the-arrival" THEN Now
-                    ELSE IF Broken = "counts-from-the-latest-probe" THEN probes[Len(probes)] ELSE probes[answer.probe]
+    /\ response # NoResponse
+    /\ LET next == IF Len(response.changes) = 0 THEN row ELSE response.changes[1]
+           age == response.received - (IF next.time = 0 THEN response.common ELSE next.time)
+           probedAt == IF Broken = "counts-from-the-arrival" THEN Now
+                       ELSE IF Broken = "counts-from-the-latest-probe" THEN probes[Len(probes)] ELSE probes[response.probe]
        IN /\ row' = next
-          /\ isTooFresh' = IF next # NoRow /\ asked > age THEN revisions[asked - age] > next.revision ELSE FALSE
-    /\ probes' = SubSeq(probes, answer.probe + 1, Len(probes))
-    /\ answer' = NoAnswer
+          /\ isTooFresh' = IF next # NoRow /\ probedAt > age THEN revisions[probedAt - age] > next.revision ELSE FALSE
+    /\ probes' = SubSeq(probes, response.probe + 1, Len(probes))
+    /\ response' = NoResponse
     /\ UNCHANGED <<revisions, sent>>
 
 (* The stream ends, and another one begins at any upstream. *)
 Move ==
     /\ probes' = <<>>
-    /\ answer' = NoAnswer
+    /\ response' = NoResponse
     /\ sent' = NoRow
     /\ row' = IF Broken = "keeps-the-rows-of-the-last-stream" THEN row ELSE NoRow
     /\ UNCHANGED <<revisions, isTooFresh>>
 
 Next ==
     \/ Tick(0) \/ Tick(1) \/ Probe \/ Receive \/ Move
-    \/ \E probe \in 1..Len(probes) : \E time \in 0..Now : \E common \in 1..Now : Answer(probe, time, common)
+    \/ \E probe \in 1..Len(probes) : \E time \in 0..Now : \E common \in 1..Now : Respond(probe, time, common)
 
 Spec == Init /\ [][Next]_vars
 
@@ -91,5 +91,5 @@ Spec == Init /\ [][Next]_vars
 WatermarksAreTrue == ~isTooFresh
 
 (* The deltas add up. *)
-RowsAgree == answer = NoAnswer => row = sent
+RowsAgree == response = NoResponse => row = sent
 =============================================================================

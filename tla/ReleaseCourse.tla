@@ -10,23 +10,23 @@ EXTENDS Naturals, Sequences
 
 CONSTANTS
     LastRing,
-    Deadline,       \* in ticks
-    Broken          \* the injected bug; "nothing" is the correct system
+    Deadline, \* in ticks
+    Broken    \* the injected bug; "nothing" is the correct system
 
 VARIABLES
-    completed,      \* the completed releases, oldest first
-    release,        \* the release in progress: a "change", a "rollback", a rollback "now", or "none"
-    rings,          \* ring -> its content
-    remembered,     \* the contents that Start refuses
-    bad,            \* for invariants: the contents that were aborted or rolled back
-    hasReturned,    \* for invariants: a ring has changed to such a content
-    goals,          \* for invariants: the targets of all rollbacks since the latest start
-    waited,         \* for invariants: the ticks that the release has really spent in its ring, up to Deadline
-    last            \* for invariants: if the latest step was a tick, what happened in it
+    completed,       \* the completed releases, oldest first
+    release,         \* the release in progress: a "change", a "rollback", a rollback "now", or "none"
+    rings,           \* ring -> its content
+    blocked,         \* the contents that Start refuses
+    bad,             \* for invariants: the contents that were aborted or rolled back
+    hasReturned,     \* for invariants: a ring has changed to such a content
+    rollbackTargets, \* for invariants: the targets of all rollbacks since the latest start
+    waited,          \* for invariants: the ticks that the release has really spent in its ring, up to Deadline
+    last             \* for invariants: if the latest step was a tick, what happened in it
 
-vars == <<completed, release, rings, remembered, bad, hasReturned, goals, waited, last>>
+vars == <<completed, release, rings, blocked, bad, hasReturned, rollbackTargets, waited, last>>
 
-Troubles == {
+Incidents == {
     "rejection",        \* by an application that accepted the previous content
     "old-rejection",    \* by one that did not
     "failed-check",
@@ -38,11 +38,11 @@ Failures == {"rejection", "old-rejection", "failed-check"}
 
 Rings == 1..LastRing
 Max(numbers) == CHOOSE n \in numbers : \A other \in numbers : other <= n
-Count(ticks) == IF ticks < Deadline THEN ticks + 1 ELSE ticks
+Increment(ticks) == IF ticks < Deadline THEN ticks + 1 ELSE ticks
 Entering(kind, content, ring) == [kind |-> kind, content |-> content, ring |-> ring, age |-> 0]
 Completed(content) == [content |-> content, isRolledBack |-> FALSE]
 Idle == Entering("none", 0, 0)
-NoTick == [kind |-> "none", ring |-> 0, trouble |-> "none", where |-> 0, step |-> "none"]
+NoTick == [kind |-> "none", ring |-> 0, incident |-> "none", incidentRing |-> 0, step |-> "none"]
 Stable == completed[Len(completed)].content
 IsReportedAsStuck == release.age = Deadline
 
@@ -50,10 +50,10 @@ Init ==
     /\ completed = <<Completed(1), Completed(2)>>
     /\ release = Idle
     /\ rings = [r \in Rings |-> 2]
-    /\ remembered = {}
+    /\ blocked = {}
     /\ bad = {}
     /\ hasReturned = FALSE
-    /\ goals = {}
+    /\ rollbackTargets = {}
     /\ waited = 0
     /\ last = NoTick
 
@@ -68,11 +68,11 @@ Decide(next, stable, failed) ==
 
 (* CI releases the new content, or retries a job. *)
 Start(content) ==
-    /\ release = Idle /\ content # Stable /\ content \notin remembered
+    /\ release = Idle /\ content # Stable /\ content \notin blocked
     /\ Decide(Entering("change", content, 1), Stable, {})
-    /\ goals' = {}
+    /\ rollbackTargets' = {}
     /\ last' = NoTick
-    /\ UNCHANGED <<completed, remembered>>
+    /\ UNCHANGED <<completed, blocked>>
 
 (* A rollback takes over every ring of the release that it replaces. A plain abort would give them the bad stable content again. *)
 RollBack(kind) ==
@@ -85,77 +85,78 @@ RollBack(kind) ==
     IN /\ target # Stable \/ release # Idle
        /\ Decide(Entering(kind, target, ring), Stable, undone)
        /\ completed' = [completed EXCEPT ![Len(completed)] = [content |-> Stable, isRolledBack |-> (target # Stable)]]
-       /\ remembered' = IF Broken = "forgets-what-was-rolled-back" THEN remembered ELSE remembered \union undone
-       /\ goals' = goals \union {target}
+       /\ blocked' = IF Broken = "forgets-what-was-rolled-back" THEN blocked ELSE blocked \union undone
+       /\ rollbackTargets' = rollbackTargets \union {target}
        /\ last' = NoTick
 
-StepOfChange(trouble, where) ==
-    IF trouble \in Failures THEN "abort"
-    ELSE IF trouble = "readers-leave" /\ (where = release.ring \/ Broken = "aborts-when-readers-leave-later") THEN "abort"
+StepOfChange(incident, incidentRing) ==
+    IF incident \in Failures THEN "abort"
+    ELSE IF incident = "readers-leave" /\ (incidentRing = release.ring \/ Broken = "aborts-when-readers-leave-later") THEN "abort"
     ELSE IF IsReportedAsStuck /\ Broken = "aborts-at-the-deadline" THEN "abort"
-    ELSE IF trouble = "none" \/ (where < release.ring /\ Broken = "ignores-an-unknown-earlier-ring") THEN "pass"
-    ELSE IF trouble = "one-site-down" /\ Broken # "waits-for-a-dead-site" THEN "pass"
-    ELSE IF trouble = "all-sites-down" /\ (where = LastRing \/ Broken = "passes-a-ring-without-sites") THEN "pass"
+    ELSE IF incident = "none" \/ (incidentRing < release.ring /\ Broken = "ignores-an-unknown-earlier-ring") THEN "pass"
+    ELSE IF incident = "one-site-down" /\ Broken # "waits-for-a-dead-site" THEN "pass"
+    ELSE IF incident = "all-sites-down" /\ (incidentRing = LastRing \/ Broken = "passes-a-ring-without-sites") THEN "pass"
     ELSE "hold"
 
-StepOfRollback(trouble, where) ==
-    IF trouble \in Failures /\ Broken = "aborts-a-rollback" THEN "abort"
-    ELSE IF release.ring = LastRing \/ where < release.ring THEN "pass"
-    ELSE IF trouble = "rejection" \/ (trouble # "none" /\ Broken = "wants-proof-for-a-rollback") THEN "hold"
+StepOfRollback(incident, incidentRing) ==
+    IF incident \in Failures /\ Broken = "aborts-a-rollback" THEN "abort"
+    ELSE IF release.ring = LastRing \/ incidentRing < release.ring THEN "pass"
+    ELSE IF incident = "rejection" \/ (incident # "none" /\ Broken = "wants-proof-for-a-rollback") THEN "hold"
     ELSE "pass"
 
 Abort ==
     /\ Decide(Idle, Stable, {release.content})
-    /\ remembered' = IF Broken = "forgets-what-failed" THEN remembered ELSE remembered \union {release.content}
+    /\ blocked' = IF Broken = "forgets-what-failed" THEN blocked ELSE blocked \union {release.content}
     /\ UNCHANGED completed
 
 Pass ==
     /\ Decide(IF release.ring < LastRing THEN Entering(release.kind, release.content, release.ring + 1) ELSE Idle,
               IF release.ring < LastRing THEN Stable ELSE release.content, {})
     /\ completed' = IF release.ring < LastRing THEN completed ELSE Append(completed, Completed(release.content))
-    /\ UNCHANGED remembered
+    /\ UNCHANGED blocked
 
 (* The decision says when the release entered its ring, so a new controller keeps the deadline. *)
-Hold(trouble) ==
-    /\ release' = [release EXCEPT !.age = IF trouble = "new-controller" /\ Broken = "restarts-the-deadline" THEN 0 ELSE Count(release.age)]
-    /\ waited' = Count(waited)
-    /\ UNCHANGED <<completed, rings, remembered, bad, hasReturned>>
+Hold(incident) ==
+    /\ release' = [release EXCEPT
+            !.age = IF incident = "new-controller" /\ Broken = "restarts-the-deadline" THEN 0 ELSE Increment(release.age)]
+    /\ waited' = Increment(waited)
+    /\ UNCHANGED <<completed, rings, blocked, bad, hasReturned>>
 
-Tick(trouble, where) ==
-    LET step == IF release.kind = "change" THEN StepOfChange(trouble, where) ELSE StepOfRollback(trouble, where) IN
+Tick(incident, incidentRing) ==
+    LET step == IF release.kind = "change" THEN StepOfChange(incident, incidentRing) ELSE StepOfRollback(incident, incidentRing) IN
     /\ release # Idle
-    /\ (step = "abort" /\ Abort) \/ (step = "pass" /\ Pass) \/ (step = "hold" /\ Hold(trouble))
-    /\ last' = [kind |-> release.kind, ring |-> release.ring, trouble |-> trouble, where |-> where, step |-> step]
-    /\ UNCHANGED goals
+    /\ (step = "abort" /\ Abort) \/ (step = "pass" /\ Pass) \/ (step = "hold" /\ Hold(incident))
+    /\ last' = [kind |-> release.kind, ring |-> release.ring, incident |-> incident, incidentRing |-> incidentRing, step |-> step]
+    /\ UNCHANGED rollbackTargets
 
-Step ==
+Next ==
     \/ \E content \in (bad \union {3}) : Start(content)
     \/ RollBack("rollback") \/ RollBack("now")
     \/ Tick("none", release.ring) \/ Tick("new-controller", release.ring)
-    \/ \E trouble \in Troubles : \E where \in 1..release.ring : Tick(trouble, where)
+    \/ \E incident \in Incidents : \E incidentRing \in 1..release.ring : Tick(incident, incidentRing)
 
-Spec == Init /\ [][Step]_vars
+Spec == Init /\ [][Next]_vars
 
-WasWell == last.trouble \in {"none", "one-site-down"} \/ (last.trouble = "all-sites-down" /\ last.where = LastRing)
+WasHealthy == last.incident \in {"none", "one-site-down"} \/ (last.incident = "all-sites-down" /\ last.incidentRing = LastRing)
 
 (* A change moves on only while every ring that has it is known to be well. *)
-EveryRingCounts == (last.kind = "change" /\ last.step = "pass") => WasWell
+EveryRingCounts == (last.kind = "change" /\ last.step = "pass") => WasHealthy
 
 (* Neither a retry, nor evidence against a rollback, nor a second rollback gives a ring a bad content again. *)
 BadNeverReturns == ~hasReturned
 
-SafeToRepeat == \A one \in goals : \A other \in goals : one = other
+IdempotentRollback == \A target \in rollbackTargets : \A other \in rollbackTargets : target = other
 
 (* Only a rejection by an application that was well holds a rollback, and nothing holds a rollback "now". *)
-GoesBack ==
+RollbackProceeds ==
     /\ (last.kind \in {"rollback", "now"} /\ last.step # "pass") =>
-           (last.kind = "rollback" /\ last.step = "hold" /\ last.trouble = "rejection")
-    /\ release.kind = "now" => \A r \in Rings : rings[r] \in goals
+           (last.kind = "rollback" /\ last.step = "hold" /\ last.incident = "rejection")
+    /\ release.kind = "now" => \A r \in Rings : rings[r] \in rollbackTargets
 
 (* A good change is never aborted, moves on whenever all is well, and is reported by the deadline otherwise. So it has completed or has been
    reported as stuck after LastRing * Deadline ticks. *)
 CompletesOrIsStuck ==
-    /\ last.step = "abort" => (last.trouble \in Failures \/ (last.trouble = "readers-leave" /\ last.where = last.ring))
-    /\ last.step = "hold" => ~WasWell
+    /\ last.step = "abort" => (last.incident \in Failures \/ (last.incident = "readers-leave" /\ last.incidentRing = last.ring))
+    /\ last.step = "hold" => ~WasHealthy
     /\ waited = Deadline => IsReportedAsStuck
 =============================================================================

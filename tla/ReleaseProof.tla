@@ -2,19 +2,19 @@
 (* The promise of decision 0052: a change never leaves the first ring without proof, nor if within the bake time its readers reject it, are
    lost beyond the threshold, or a check fails. The plan waives nothing, and no person overrides it. ReleaseCourse covers what follows.
 
-   The invariants read only "outcome" and "truth", which says what the readers and the check really did. The controller never reads "truth".
+   The invariants read only "outcome" and "actual", which says what the readers and the check really did. The controller never reads that.
 
    The change has just arrived at all sites of the ring. Each has one node. A tick is one bake time, and other steps take no time. The
    controller may act on a report at any later time, which covers delayed reports. A silent site is one that takes no Report step. *)
 EXTENDS Integers, FiniteSets
 
 CONSTANTS
-    Readers,        \* some of the names below
+    Readers,     \* some of the names below
     HasCheck,
-    MaxLost,        \* max-lost-watchers, in percent
-    MaxCrashes,     \* of readers
-    MaxRestarts,    \* of nodes
-    Broken          \* the injected bug; "nothing" is the correct system
+    MaxLost,     \* max-lost-watchers, in percent
+    MaxCrashes,  \* of readers
+    MaxRestarts, \* of nodes
+    Broken       \* the injected bug; "nothing" is the correct system
 
 (* "watcher"    watches the changed key "pay" at site 1. The others differ from it in one way:
    "remote"     is at site 2
@@ -30,15 +30,15 @@ GivesAnswers(r) == r \in {"answering", "denied"}
 Affected == {r \in Readers : KeyOf(r) # "unchanged"}
 
 VARIABLES
-    readers,        \* reader -> what its node knows about its connection
-    tallies,        \* <<site, group>> -> the counts in the node's memory
-    reports,        \* <<site, group>> -> the latest counts that the controller has
-    decision,       \* what the controller has copied from reports
-    bake,           \* whether the bake has ended, and the sites that have reported since
-    outcome,        \* "baking", "passed" or "aborted"
-    truth
+    readers,  \* reader -> what its node knows about its connection
+    tallies,  \* <<site, group>> -> the counts in the node's memory
+    reports,  \* <<site, group>> -> the latest counts that the controller has
+    decision, \* what the controller has copied from reports
+    bake,     \* whether the bake has ended, and the sites that have reported since
+    outcome,  \* "baking", "passed" or "aborted"
+    actual
 
-vars == <<readers, tallies, reports, decision, bake, outcome, truth>>
+vars == <<readers, tallies, reports, decision, bake, outcome, actual>>
 
 Max(a, b) == IF a > b THEN a ELSE b
 Min(a, b) == IF a < b THEN a ELSE b
@@ -62,18 +62,18 @@ Init ==
     /\ readers = [r \in Readers |-> Connection(IF r = "late" THEN "down" ELSE IF r = "poller" THEN "awaited" ELSE "original")]
     /\ tallies = [c \in Cells |-> [Empty EXCEPT !.before = Cardinality(Members(c) \ {"late", "poller"})]]
     /\ reports = [c \in Cells |-> Empty]
-    /\ decision = [heard |-> {}, expected |-> [c \in Cells |-> 0], isRejected |-> FALSE]
+    /\ decision = [reported |-> {}, expected |-> [c \in Cells |-> 0], isRejected |-> FALSE]
     /\ bake = NewBake
     /\ outcome = "baking"
-    /\ truth = [isEarly |-> TRUE,       \* the first bake time has not ended
-                lived |-> {},           \* readers that have run with the change for a whole bake time
-                died |-> {},            \* readers that have crashed, and have never done that
-                accepted |-> {},
-                rejection |-> "none",   \* "timely" if it came early and its node still runs; "acknowledged"
-                check |-> "silent",     \* during the latest bake time
-                hasHarmed |-> FALSE,    \* there was a rejection, or a watcher crashed within its bake time
-                uncounted |-> IF Broken = "promises-to-count-late-readers" THEN {} ELSE Readers \cap {"late"},
-                crashes |-> 0, restarts |-> 0]
+    /\ actual = [isEarly |-> TRUE,       \* the first bake time has not ended
+                 lived |-> {},           \* readers that have run with the change for a whole bake time
+                 died |-> {},            \* readers that have crashed, and have never done that
+                 accepted |-> {},
+                 rejection |-> "none",   \* "timely" if it came early and its node still runs; "acknowledged"
+                 check |-> "silent",     \* during the latest bake time
+                 hasHarmed |-> FALSE,    \* there was a rejection, or a watcher crashed within its bake time
+                 uncounted |-> IF Broken = "promises-to-count-late-readers" THEN {} ELSE Readers \cap {"late"},
+                 crashes |-> 0, restarts |-> 0]
 
 (* Readers and nodes *)
 
@@ -81,7 +81,7 @@ Poll(r) ==
     /\ readers[r].state = "awaited"
     /\ readers' = [readers EXCEPT ![r] = Connection("original")]
     /\ tallies' = [tallies EXCEPT ![CellOf(r)].before = tallies[CellOf(r)].before + 1]
-    /\ UNCHANGED <<reports, decision, bake, outcome, truth>>
+    /\ UNCHANGED <<reports, decision, bake, outcome, actual>>
 
 (* The grace period may outlast the bake, so the node may never count the watcher as gone. *)
 Crash(r, isGraceOver) ==
@@ -91,11 +91,11 @@ Crash(r, isGraceOver) ==
                  ELSE IF ~(isEarly /\ isGraceOver) THEN t
                  ELSE IF readers[r].state = "original" THEN [t EXCEPT !.gone = t.gone + 1]
                  ELSE [t EXCEPT !.joined = t.joined - 1, !.goneAgain = t.goneAgain + 1]
-    IN /\ r \in Up /\ truth.crashes < MaxCrashes
+    IN /\ r \in Up /\ actual.crashes < MaxCrashes
        /\ readers' = [readers EXCEPT ![r] = Connection("down")]
        /\ tallies' = [tallies EXCEPT ![CellOf(r)] = after]
-       /\ truth' = [truth EXCEPT !.died = (truth.died \union {r}) \ truth.lived, !.hasHarmed = (truth.hasHarmed \/ isEarly),
-                                 !.crashes = truth.crashes + 1]
+       /\ actual' = [actual EXCEPT !.died = (actual.died \union {r}) \ actual.lived, !.hasHarmed = (actual.hasHarmed \/ isEarly),
+                                   !.crashes = actual.crashes + 1]
        /\ UNCHANGED <<reports, decision, bake, outcome>>
 
 (* A supervisor restarts the reader, or it reconnects to its restarted node. *)
@@ -103,12 +103,12 @@ Connect(r) ==
     /\ readers[r].state = "down"
     /\ readers' = [readers EXCEPT ![r] = Connection("joined")]
     /\ tallies' = [c \in Cells |-> IF r \in Members(c) THEN [tallies[c] EXCEPT !.joined = tallies[c].joined + 1] ELSE tallies[c]]
-    /\ UNCHANGED <<reports, decision, bake, outcome, truth>>
+    /\ UNCHANGED <<reports, decision, bake, outcome, actual>>
 
 Accept(r) ==
     /\ r \in Up /\ GivesAnswers(r) /\ readers[r].answer = "none"
     /\ readers' = [readers EXCEPT ![r].answer = "accepted"]
-    /\ truth' = [truth EXCEPT !.accepted = truth.accepted \union {r}]
+    /\ actual' = [actual EXCEPT !.accepted = actual.accepted \union {r}]
     /\ UNCHANGED <<tallies, reports, decision, bake, outcome>>
 
 (* A rejection by "denied" is refused, and the promise does not cover it. *)
@@ -116,28 +116,28 @@ Reject(r) ==
     /\ r \in Up /\ r = "answering" /\ readers[r].answer = "none"
     /\ readers' = [readers EXCEPT ![r].answer = "rejected"]
     /\ tallies' = [tallies EXCEPT ![CellOf(r)].rejected = 1]
-    /\ truth' = [truth EXCEPT !.hasHarmed = TRUE,
-                              !.rejection = IF truth.isEarly /\ truth.rejection = "none" THEN "timely" ELSE truth.rejection]
+    /\ actual' = [actual EXCEPT !.hasHarmed = TRUE,
+                                !.rejection = IF actual.isEarly /\ actual.rejection = "none" THEN "timely" ELSE actual.rejection]
     /\ UNCHANGED <<reports, decision, bake, outcome>>
 
 Acknowledge(r) ==
     /\ readers[r].answer = "rejected"
     /\ decision.isRejected \/ Broken = "acknowledges-a-rejection-from-memory"
-    /\ truth' = [truth EXCEPT !.rejection = "acknowledged"]
+    /\ actual' = [actual EXCEPT !.rejection = "acknowledged"]
     /\ UNCHANGED <<readers, tallies, reports, decision, bake, outcome>>
 
 (* The node loses its memory. That limits the promise: it forgets the rejections that it has not acknowledged, and the
    readers that it has not reported as having the change. *)
 Restart(s) ==
-    LET own == {r \in Readers : SiteOf(r) = s}
-        unreported == {r \in own : /\ reports[CellOf(r)].awaited > 0 \/ s \notin decision.heard
-                                   /\ Broken # "promises-to-count-unreported-readers"}
-        losesRejection == "answering" \in own /\ truth.rejection = "timely" /\ Broken # "promises-that-no-rejection-is-lost"
-    IN /\ truth.restarts < MaxRestarts
-       /\ readers' = [r \in Readers |-> IF r \in own THEN Connection("down") ELSE readers[r]]
+    LET members == {r \in Readers : SiteOf(r) = s}
+        unreported == {r \in members : /\ reports[CellOf(r)].awaited > 0 \/ s \notin decision.reported
+                                       /\ Broken # "promises-to-count-unreported-readers"}
+        losesRejection == "answering" \in members /\ actual.rejection = "timely" /\ Broken # "promises-that-no-rejection-is-lost"
+    IN /\ actual.restarts < MaxRestarts
+       /\ readers' = [r \in Readers |-> IF r \in members THEN Connection("down") ELSE readers[r]]
        /\ tallies' = [c \in Cells |-> IF c[1] = s THEN Empty ELSE tallies[c]]
-       /\ truth' = [truth EXCEPT !.uncounted = truth.uncounted \union unreported, !.restarts = truth.restarts + 1,
-                                 !.rejection = IF losesRejection THEN "none" ELSE truth.rejection]
+       /\ actual' = [actual EXCEPT !.uncounted = actual.uncounted \union unreported, !.restarts = actual.restarts + 1,
+                                   !.rejection = IF losesRejection THEN "none" ELSE actual.rejection]
        /\ UNCHANGED <<reports, decision, bake, outcome>>
 
 Counts(c) ==
@@ -160,10 +160,10 @@ Report(s) ==
                  THEN (IF Sum(before, c[2]) > Sum(decision.expected, c[2]) THEN before[c] ELSE decision.expected[c])
             ELSE Max(before[c], decision.expected[c])]
     IN /\ reports' = latest
-       /\ decision' = [heard |-> decision.heard \union {s}, expected |-> expected,
+       /\ decision' = [reported |-> decision.reported \union {s}, expected |-> expected,
                        isRejected |-> (decision.isRejected \/ \E c \in Cells : latest[c].rejected > 0)]
        /\ bake' = IF bake.hasEnded THEN [bake EXCEPT !.fresh = bake.fresh \union {s}] ELSE bake
-       /\ UNCHANGED <<readers, tallies, outcome, truth>>
+       /\ UNCHANGED <<readers, tallies, outcome, actual>>
 
 Expected(g) == Sum(decision.expected, g)
 Lost(g) ==
@@ -175,19 +175,19 @@ Unproven(g) == Expected(g) + Awaited(g) - Sum([c \in Cells |-> reports[c].surviv
 TooMany(count, g) == count * 100 > MaxLost * Expected(g)
 
 Fails == decision.isRejected \/ \E g \in Groups : TooMany(IF Broken = "aborts-for-missing-readers" THEN Missing(g) ELSE Lost(g), g)
-IsKnown == decision.heard = Sites /\ \A g \in Groups : ~TooMany(Missing(g), g)
+IsKnown == decision.reported = Sites /\ \A g \in Groups : ~TooMany(Missing(g), g)
 
 (* One bake time passes, with this result of the check. If no controller runs throughout, nobody sees the result. *)
 Tick(check, hasController) ==
-    LET isWell == ~HasCheck \/ check = "passes" \/ (check = "silent" /\ Broken = "takes-a-silent-check-for-a-pass")
-        continues == IsKnown /\ (IF hasController THEN isWell ELSE Broken = "bakes-without-a-controller")
+    LET isHealthy == ~HasCheck \/ check = "passes" \/ (check = "silent" /\ Broken = "takes-a-silent-check-for-a-pass")
+        continues == IsKnown /\ (IF hasController THEN isHealthy ELSE Broken = "bakes-without-a-controller")
     IN /\ readers' = [r \in Readers |-> [readers[r] EXCEPT !.hasBaked = (r \in Up)]]
        /\ bake' = IF continues THEN [bake EXCEPT !.hasEnded = TRUE] ELSE NewBake
        /\ outcome' = IF hasController /\ check = "fails" THEN "aborted" ELSE outcome
-       /\ truth' = [truth EXCEPT !.isEarly = FALSE, !.lived = truth.lived \union Up, !.died = truth.died \ Up, !.check = check]
+       /\ actual' = [actual EXCEPT !.isEarly = FALSE, !.lived = actual.lived \union Up, !.died = actual.died \ Up, !.check = check]
        /\ UNCHANGED <<tallies, reports, decision>>
 
-End(result) == outcome' = result /\ UNCHANGED <<readers, tallies, reports, decision, bake, truth>>
+End(result) == outcome' = result /\ UNCHANGED <<readers, tallies, reports, decision, bake, actual>>
 
 Pass ==
     /\ bake.hasEnded /\ IsKnown /\ ~Fails
@@ -198,14 +198,14 @@ Pass ==
 
 Abort == Fails /\ End("aborted")
 
-Step ==
+Next ==
     /\ outcome = "baking"
     /\ \/ Pass \/ Abort
        \/ \E r \in Readers : Poll(r) \/ Crash(r, TRUE) \/ Crash(r, FALSE) \/ Connect(r) \/ Accept(r) \/ Reject(r) \/ Acknowledge(r)
        \/ \E s \in Sites : Restart(s) \/ Report(s)
        \/ \E check \in (IF HasCheck THEN {"passes", "fails", "silent"} ELSE {"silent"}) : Tick(check, TRUE) \/ Tick(check, FALSE)
 
-Spec == Init /\ [][Step]_vars
+Spec == Init /\ [][Next]_vars
 
 (* The promise *)
 
@@ -213,18 +213,18 @@ HasPassed == outcome = "passed"
 
 (* The check has passed, or a reader of a changed key has lived with the change. If it gives answers, it was free to reject and
    has accepted. *)
-Proves(r) == r \in Affected /\ r # "denied" /\ (GivesAnswers(r) => r \in truth.accepted)
-Proven == HasPassed => (truth.check = "passes" \/ \E r \in truth.lived : Proves(r))
+Proves(r) == r \in Affected /\ r # "denied" /\ (GivesAnswers(r) => r \in actual.accepted)
+Proven == HasPassed => (actual.check = "passes" \/ \E r \in actual.lived : Proves(r))
 
-NotRejected == HasPassed => truth.rejection = "none"
+NotRejected == HasPassed => actual.rejection = "none"
 
 (* No changed key has lost too many readers. Excepted is a key with a reader that connected late, or that its node never reported. *)
 NotLost == HasPassed => \A key \in {KeyOf(r) : r \in Affected} :
-    LET own == {r \in Affected : KeyOf(r) = key}
-    IN (own \cap truth.uncounted) # {} \/ Cardinality(own \cap truth.died) * 100 <= MaxLost * Cardinality(own)
+    LET members == {r \in Affected : KeyOf(r) = key}
+    IN (members \cap actual.uncounted) # {} \/ Cardinality(members \cap actual.died) * 100 <= MaxLost * Cardinality(members)
 
-NoFailedCheck == HasPassed => truth.check # "fails"
+NoFailedCheck == HasPassed => actual.check # "fails"
 
 (* Dead nodes, silence, pollers that stop and watchers that leave after their bake time abort nothing. *)
-NoFalseAlarm == outcome = "aborted" => (truth.hasHarmed \/ truth.check = "fails")
+NoFalseAlarm == outcome = "aborted" => (actual.hasHarmed \/ actual.check = "fails")
 =============================================================================

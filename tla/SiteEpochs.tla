@@ -41,7 +41,8 @@ IsPrefix(a, b) == Len(a) <= Len(b) /\ SubSeq(b, 1, Len(a)) = a
 EpochOf(changes) ==
     LET markers == {i \in 1..Len(changes) : IsEpoch(changes[i])} IN
     IF markers = {} THEN FirstEpoch
-    ELSE LET last == changes[CHOOSE i \in markers : \A j \in markers : j <= i] IN [number |-> last.number, site |-> last.site, by |-> last.by]
+    ELSE LET last == changes[CHOOSE i \in markers : \A j \in markers : j <= i]
+         IN [number |-> last.number, site |-> last.site, by |-> last.by]
 
 AppliedEpoch(s) == EpochOf(catalogue[s])
 LatestEpoch(s) == LaterEpoch(AppliedEpoch(s), announced[s])
@@ -76,13 +77,15 @@ Appoint(s, successor) ==
     /\ UNCHANGED <<table, announced, surplus, acknowledged, promotions>>
 
 (* After a disaster: an operator's word, whatever the leader site does. *)
-Promote(s, number) ==
-    /\ ~(IsLeaderSite(s) /\ HasEnteredEpoch(s))
+ForceEpoch(s, number) ==
     /\ promotions < MaxPromotions
     /\ LatestEpoch(s).number < number /\ number <= LatestEpoch(s).number + MaxJump
     /\ promotions' = promotions + 1
     /\ catalogue' = [catalogue EXCEPT ![s] = Append(@, [number |-> number, site |-> s, by |-> s])]
     /\ UNCHANGED <<table, announced, surplus, acknowledged>>
+
+(* SiteRecovery also has promotions at a site that leads already. *)
+Promote(s, number) == ~(IsLeaderSite(s) /\ HasEnteredEpoch(s)) /\ ForceEpoch(s, number)
 
 (* The site that has begun an epoch in the catalogue does so in each table. *)
 EnterEpoch(s) ==
@@ -142,7 +145,9 @@ TypeOK == announced \in [Sites -> Epochs]
 NoSilentLoss == \A write \in acknowledged : \E s \in Sites : write \in Writes(table[s]) \union surplus[s]
 
 (* Without a disaster no site gives up a write, and the one that accepts writes has all. *)
-NothingLost == MaxPromotions = 0 => \A s \in Sites : surplus[s] = {} /\ (IsLeaderSite(s) /\ HasEnteredEpoch(s) => acknowledged \subseteq Writes(table[s]))
+NothingLost ==
+    MaxPromotions = 0 => \A s \in Sites :
+        surplus[s] = {} /\ (IsLeaderSite(s) /\ HasEnteredEpoch(s) => acknowledged \subseteq Writes(table[s]))
 
 (* In each history, the writes of an epoch come from the site that leads in it. *)
 OneWriter == \A s \in Sites : \A i \in 1..Len(table[s]) : IsWrite(table[s][i]) => table[s][i].writer = EpochOf(SubSeq(table[s], 1, i)).site

@@ -2,7 +2,8 @@
 (* What the sites of simulated runs did is a behaviour of SiteEpochs. `tests/run sim --epochs` writes the module that defines Trace. TLC reports a
    deadlock at the first event that the specification does not allow.
 
-   Write, Appoint, Promote and Begin are the specification's own actions. Two things are looser here. Changes also come through relays, and may still
+   Write, Appoint, ForceEpoch and EnterEpoch are the specification's own actions. As in SiteRecovery, a leader site may force an epoch too.
+   Two things are looser here. Changes also come through relays, and may still
    be under way when their source is replaced, so a pull names the history that it got instead of a site. And each node hears by itself, so the
    trace says before an action which of the epochs that the site's nodes have heard it relies on. *)
 EXTENDS SiteEpochs, Integers
@@ -18,7 +19,7 @@ MayPull(s, local, remote) == IsPrefix(local, remote) \/ AfterPull(s, local, remo
 Replay(e) ==
     CASE e.action = "Write" -> Write(e.site) /\ table'[e.site] = e.history
       [] e.action = "Begin" -> EnterEpoch(e.site) /\ table'[e.site] = e.history
-      [] e.action = "Promote" -> Promote(e.site, EpochOf(e.history).number) /\ catalogue'[e.site] = e.history
+      [] e.action = "Promote" -> ForceEpoch(e.site, EpochOf(e.history).number) /\ catalogue'[e.site] = e.history
       [] e.action = "Appoint" -> Appoint(e.site, EpochOf(e.history).site) /\ catalogue'[e.site] = e.history
       [] e.action = "Hear" ->
             /\ announced' = [announced EXCEPT ![e.site] = EpochOf(e.history)]
@@ -43,5 +44,7 @@ Events == Trace
 TraceInit == Init /\ line = 1
 TraceNext == IF line <= Len(Events) THEN Replay(Events[line]) /\ line' = line + 1 ELSE UNCHANGED <<vars, line>>
 
-NothingLostByHandover == promotions = 0 => \A s \in Sites : surplus[s] = {} /\ (IsLeaderSite(s) /\ HasEnteredEpoch(s) => acknowledged \subseteq Writes(table[s]))
+NothingLostByHandover ==
+    promotions = 0 => \A s \in Sites :
+        surplus[s] = {} /\ (IsLeaderSite(s) /\ HasEnteredEpoch(s) => acknowledged \subseteq Writes(table[s]))
 =============================================================================

@@ -5,32 +5,33 @@ EXTENDS Naturals, Sequences
 
 CONSTANTS Nodes
 
-VARIABLES history, forks, pasts, shown
+VARIABLES history, forks, oldHistories, served
 
 Prefix(changes, length) == SubSeq(changes, 1, length)
 
 Init ==
     /\ history = <<>>
     /\ forks = 0
-    /\ pasts = {}
-    /\ shown = [n \in Nodes |-> <<>>]
+    /\ oldHistories = {}
+    /\ served = [n \in Nodes |-> <<>>]
 
 Write ==
     /\ history' = Append(history, forks)
-    /\ UNCHANGED <<forks, pasts, shown>>
+    /\ UNCHANGED <<forks, oldHistories, served>>
 
 Restore ==
     /\ \E length \in 0..(Len(history) - 1) : history' = Prefix(history, length)
     /\ forks' = forks + 1
-    /\ pasts' = pasts \union {history}
-    /\ UNCHANGED shown
+    /\ oldHistories' = oldHistories \union {history}
+    /\ UNCHANGED served
 
 (* Advances to a later revision of the same history or another one; this module does not say when the history may change. *)
 Advance(n) ==
-    /\ \E whole \in pasts \union {history} : \E length \in (Len(shown[n]) + 1)..Len(whole) : shown' = [shown EXCEPT ![n] = Prefix(whole, length)]
-    /\ UNCHANGED <<history, forks, pasts>>
+    /\ \E source \in oldHistories \union {history} : \E length \in (Len(served[n]) + 1)..Len(source) :
+            served' = [served EXCEPT ![n] = Prefix(source, length)]
+    /\ UNCHANGED <<history, forks, oldHistories>>
 
 Next == Write \/ Restore \/ \E n \in Nodes : Advance(n)
 
-Spec == Init /\ [][Next]_<<history, forks, pasts, shown>>
+Spec == Init /\ [][Next]_<<history, forks, oldHistories, served>>
 =============================================================================

@@ -146,7 +146,8 @@ Survey(s, other) ==
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
 
 Begin(state, cause) ==
-    [state EXCEPT !.cause = cause, !.phase = IF cause = "OldData" /\ Broken # "old-data-begins-an-epoch" THEN "CommitFloors" ELSE "Validate"]
+    [state EXCEPT !.cause = cause,
+                  !.phase = IF cause = "OldData" /\ Broken # "old-data-begins-an-epoch" THEN "CommitFloors" ELSE "Validate"]
 
 BeginAutomatic(state, cause) ==
     [Begin(state, cause) EXCEPT !.startupBlock = IF Broken = "unblocks-before-the-commit" THEN "None" ELSE "Recovering",
@@ -179,7 +180,8 @@ StartupChecked(s) ==
     /\ Broken = "does-not-retry" => node[s].startupBlock # "Recovering"
     /\ \E hasTimedOut \in {FALSE, MayTimeOut(s)} :
         /\ node' = [node EXCEPT ![s] = DecideStartup(s, hasTimedOut)]
-        /\ ghost' = [ghost EXCEPT !.informed[s] = IF hasTimedOut THEN @ \ SitesWith(s, "Silent") ELSE @]
+        /\ ghost' = [ghost EXCEPT !.informed[s] = IF hasTimedOut THEN @ \ SitesWith(s, "Silent") ELSE @,
+                                  !.mayDiscard = @ \/ (HasWitnesses /\ node'[s].cause = "OldData")]
     /\ UNCHANGED <<vars, fleetVars, promised, clock, count>>
 
 (* regatta site promote, at any site and time. This includes both choices after NewerDataElsewhere: at the site that is ahead to keep
@@ -209,7 +211,6 @@ NextPhase(phase, cause) ==
 PhaseCompleted(state) ==
     LET next == NextPhase(state.phase, state.cause) IN
     IF state.phase \in {"CommitEpoch", "CommitFloors", "Announce"} THEN [ReadyNode EXCEPT !.phase = next] ELSE [state EXCEPT !.phase = next]
-
 PhaseFailed(state) == [state EXCEPT !.phase = "Idle", !.cause = "None", !.votedEpoch = FirstEpoch]
 
 MustYield(s, rival) ==
@@ -218,7 +219,6 @@ MustYield(s, rival) ==
     \/ node[s].cause = "RebuiltSite" /\ Outranks(rival, LatestEpoch(s)) /\ rival.site # s /\ Broken # "ignores-a-rival"
 
 HighestEpoch(s) == LaterEpoch(EpochOf(table[s]), promised)
-
 ChooseEpoch(s) ==
     LET next == Max({LatestEpoch(s).number, EpochOf(table[s]).number, IF HasWitnesses THEN promised.number + 1 ELSE 0}) + 1
         number == CASE node[s].cause = "GoTakeover" -> 1
@@ -281,7 +281,7 @@ Commit(s) ==
                                     !.automaticEpochs = IF hasEpoch /\ IsAutomatic(cause) THEN @ \union {epoch} ELSE @,
                                     !.informed[s] = IF IsAutomatic(cause) THEN @ ELSE {},
                                     !.needsResponse = @ \ {s},
-                                    !.mayDiscard = @ \/ (HasWitnesses /\ cause \in {"Repromotion", "OldData"})]
+                                    !.mayDiscard = @ \/ (HasWitnesses /\ cause = "Repromotion")]
     /\ clock' = Now
     /\ \/ node' = [node EXCEPT ![s] = PhaseCompleted(@)] /\ UNCHANGED count
        \/ node' = [node EXCEPT ![s] = PhaseFailed(@)] /\ CountFailure
@@ -304,7 +304,8 @@ Crash(s) ==
     /\ CountFailure
     /\ announced' = IF Broken = "forgets-an-announcement" THEN [announced EXCEPT ![s] = FirstEpoch] ELSE announced
     /\ LET stored == [other \in Sites |-> IF IsStored(node[s].responses[other]) THEN node[s].responses[other] ELSE "Silent"] IN
-       node' = [node EXCEPT ![s] = [StartingNode EXCEPT !.isCopy = node[s].isCopy, !.responses = stored, !.surveyEpoch = node[s].surveyEpoch]]
+        node' = [node EXCEPT ![s] =
+            [StartingNode EXCEPT !.isCopy = node[s].isCopy, !.responses = stored, !.surveyEpoch = node[s].surveyEpoch]]
     /\ ghost' = [ghost EXCEPT !.informed[s] = InformedSites(s, LatestEpoch(s))]
     /\ UNCHANGED <<catalogue, table, surplus, acknowledged, promotions, fleetVars, promised, clock>>
 
@@ -373,10 +374,10 @@ MarkerBeforeWrite ==
 
 NoRevisionReuse == Cardinality(ghost.revisions) = Cardinality(acknowledged)
 
-(* An automatic recovery outranks no promotion that came after its disk: it yields to a known one, and loses to an unknown one. *)
+(* An automatic recovery outranks no later promotion of another site: it yields to a known one, and loses to an unknown one. *)
 OperatorWins ==
     \A automatic \in ghost.automaticEpochs, s \in running : \A epoch \in EpochsIn(catalogue[s]) :
-        Outranks(epoch, recoveredFrom) => ~Outranks(automatic, epoch)
+        Outranks(epoch, recoveredFrom) /\ epoch.site # automatic.site => ~Outranks(automatic, epoch)
 
 OldDataDiscardsNothing == promotions = 0 /\ count.handovers = 0 /\ RebuiltId \notin running => \A s \in Sites : surplus[s] = {}
 
@@ -392,5 +393,6 @@ SurveyBeforeWrite == \A s \in running : ghost.informed[s] # {} => ~CanWrite(s)
 
 OneLeaderSite == HasWitnesses => Cardinality({s \in running : CanWrite(s)}) <= 1
 
+(* With witnesses, a promotion that skips no site keeps every write that a site still has. *)
 CatchUpLosesNothing == HasWitnesses /\ ~ghost.mayDiscard => \A s \in Sites : surplus[s] = {}
 =============================================================================

@@ -3,9 +3,9 @@
 EXTENDS SiteReplication
 
 (* The changelog was compacted past the stream's position: the stream ends. *)
-Outrun == stream < oldest /\ Break
+StreamCompacted == stream < oldest /\ CloseStream
 
-Pull == Outrun \/ Open \/ Propose \/ Stage \/ Install \/ \E upTo \in 0..Len(history) : Bring(upTo)
+Pull == StreamCompacted \/ OpenStream \/ Propose \/ Stage \/ Install \/ \E upTo \in 0..Len(history) : ReceiveBatch(upTo)
 
 (* The leader site is not restored, streams do not break, and the outcome of proposals is known; everything else may happen. *)
 Connected == Write \/ Compact \/ Pull \/ \E n \in Nodes : MovePuller(n) \/ Apply(n)

@@ -17,17 +17,17 @@ CONSTANTS
     MaxReleases,
     MaxHotfixes,
     HasRollback,
-    HasDisaster,    \* whether an operator may promote another site by force, once
-    Broken          \* the injected bug; "nothing" is the correct system
+    HasPromotion, \* whether an operator may promote another site by force, once
+    Broken        \* the injected bug; "nothing" is the correct system
 
 VARIABLES
-    decisions,      \* all decisions ever committed, including those that the promotion lost
-    draft,          \* the position of the decision that the draft table holds
-    rings,          \* ring -> the states of its table since the last history break, one per revision
-    breaks,         \* the number of history breaks in each table
-    passed,         \* for invariants: <<release, ring>> if the ring held the release when it passed, or a rollback skipped it
-    acknowledged,   \* for invariants: the releases whose abort was acknowledged
-    unattended      \* for invariants: nobody has started or resumed a release since the promotion
+    decisions,    \* all decisions ever committed, including those that the promotion lost
+    draft,        \* the position of the decision that the draft table holds
+    rings,        \* ring -> the states of its table since the last history break, one per revision
+    breaks,       \* the number of history breaks in each table
+    passed,       \* for invariants: <<release, ring>> if the ring held the release when it passed, or a rollback skipped it
+    acknowledged, \* for invariants: the releases whose abort was acknowledged
+    unattended    \* for invariants: nobody has started or resumed a release since the promotion
 
 vars == <<decisions, draft, rings, breaks, passed, acknowledged, unattended>>
 
@@ -122,10 +122,10 @@ Hotfix ==
 Release(r, i, before) ==
     LET d == decisions[i]
         seen == rings[r][before]
-        wanted == IF Broken = "releases-the-live-draft" THEN {d.target[r], Unreleased}
-                  ELSE IF Broken = "hotfixes-the-newest-release" /\ d.hotfix > seen.hotfix THEN {d.release}
-                  ELSE {d.target[r]}
-        keys == (Ring(r).keys \ (seen.keys \ wanted)) \union (wanted \ seen.keys)
+        targetKeys == IF Broken = "releases-the-live-draft" THEN {d.target[r], Unreleased}
+                      ELSE IF Broken = "hotfixes-the-newest-release" /\ d.hotfix > seen.hotfix THEN {d.release}
+                      ELSE {d.target[r]}
+        keys == (Ring(r).keys \ (seen.keys \ targetKeys)) \union (targetKeys \ seen.keys)
         state == [mark |-> d.mark, keys |-> keys, release |-> d.target[r], aborted |-> d.aborted, hotfix |-> d.hotfix]
     IN /\ IF Broken = "compares-only-marks" THEN d.mark > Ring(r).mark ELSE before = Len(rings[r])
        /\ d.mark > seen.mark \/ Broken = "sends-an-older-decision"
@@ -145,7 +145,7 @@ Promote(i, kept) ==
     /\ UNCHANGED <<decisions, passed>>
 
 Prefixes == {kept \in [Rings -> 1..Max({Len(rings[r]) : r \in Rings})] : \A r \in Rings : kept[r] <= Len(rings[r])}
-Disaster == HasDisaster /\ breaks = 0 /\ \E i \in 1..draft : \E kept \in Prefixes : Promote(i, kept)
+ForcedPromotion == HasPromotion /\ breaks = 0 /\ \E i \in 1..draft : \E kept \in Prefixes : Promote(i, kept)
 
 (* The first decision after a break merges what the tables know. It pauses a release that is in progress. *)
 Recover ==
@@ -170,14 +170,14 @@ Resume ==
     /\ unattended' = FALSE
     /\ UNCHANGED passed
 
-Step ==
-    \/ Start \/ Abort \/ Hotfix \/ Disaster \/ Recover \/ Resume
+Next ==
+    \/ Start \/ Abort \/ Hotfix \/ ForcedPromotion \/ Recover \/ Resume
     \/ \E i \in 1..Len(decisions) : Pass(i)
     \/ \E reach \in Rings : RollBack(reach)
     \/ \E n \in Current.aborted : Acknowledge(n)
     \/ \E r \in Rings : \E i \in 1..Len(decisions) : \E before \in 1..Len(rings[r]) : Release(r, i, before)
 
-Spec == Init /\ [][Step]_vars
+Spec == Init /\ [][Next]_vars
 
 (* A ring holds exactly one release, which a decision has admitted to it. *)
 Confined == \A r \in Rings : \E i \in 1..Len(decisions) : Ring(r).keys = {decisions[i].target[r]}
@@ -189,7 +189,7 @@ InOrder == \A r \in 2..LastRing : \A n \in Ring(r).keys \ {Original} : <<n, r - 
 Contained == \A r \in Rings : Len(rings[r]) > 1 => (Ring(r).keys \cap acknowledged) = {}
 
 (* After a promotion, no ring gets an unfinished release until a person says so: its abort may have been lost. *)
-WaitsForAPerson == unattended => \A r \in Rings : Ring(r).release \in {rings[r][1].release, Current.stable}
+WaitsForOperator == unattended => \A r \in Rings : Ring(r).release \in {rings[r][1].release, Current.stable}
 
 (* No command undoes a hotfix. *)
 HotfixStays == \A r \in Rings : \A at \in 1..Len(rings[r]) : rings[r][at].hotfix <= Ring(r).hotfix

@@ -12,117 +12,122 @@ CONSTANTS
 
 VARIABLES
     catalogue, \* leader site -> its catalogue, records [kind, incarnation] of the one name. An incarnation's number is the revision of the record that created it
-    points,    \* the leader site in the follower site's configuration
+    upstream,  \* the leader site in the follower site's configuration
     moves,     \* how often that has changed
     copy,      \* the follower site's own catalogue
-    known,     \* node -> how many of its records the node has applied
-    has,       \* node -> the incarnations that it has a table of
-    whose,     \* node -> the [incarnation, site, theirs] of all data in its tables: the table's incarnation, and the site and incarnation that the data comes from
-    gone       \* node -> the incarnations whose data it has deleted
+    applied,   \* node -> how many of its records the node has applied
+    tables,    \* node -> the incarnations that it has a table of
+    origins,   \* node -> the [incarnation, site, source] of all data in its tables: the table's incarnation, and the site and incarnation
+               \* that the data comes from
+    dropped    \* node -> the incarnations whose data it has deleted
 
-vars == <<catalogue, points, moves, copy, known, has, whose, gone>>
+vars == <<catalogue, upstream, moves, copy, applied, tables, origins, dropped>>
 
 Leaders == {1, 2}
-Ours == 1 \* the leader site whose history the follower site adopted at its first start
+HomeLeader == 1 \* the leader site whose history the follower site adopted at its first start
 
 Prefix(records, length) == SubSeq(records, 1, length)
-Made(records) == {records[i].incarnation : i \in {j \in 1..Len(records) : records[j].kind = "made"}}
+Created(records) == {records[i].incarnation : i \in {j \in 1..Len(records) : records[j].kind = "created"}}
 Deleted(records) == {records[i].incarnation : i \in {j \in 1..Len(records) : records[j].kind = "deleted"}}
-Alive(records) == Made(records) \ Deleted(records)
+Alive(records) == Created(records) \ Deleted(records)
 
 Init ==
     /\ catalogue = [l \in Leaders |-> <<>>]
-    /\ points = Ours
+    /\ upstream = HomeLeader
     /\ moves = 0
     /\ copy = <<>>
-    /\ known = [n \in Nodes |-> 0]
-    /\ has = [n \in Nodes |-> {}]
-    /\ whose = [n \in Nodes |-> {}]
-    /\ gone = [n \in Nodes |-> {}]
+    /\ applied = [n \in Nodes |-> 0]
+    /\ tables = [n \in Nodes |-> {}]
+    /\ origins = [n \in Nodes |-> {}]
+    /\ dropped = [n \in Nodes |-> {}]
 
 (* A leader site. *)
 Create(l) ==
     /\ Len(catalogue[l]) < MaxRecords
     /\ Alive(catalogue[l]) = {}
-    /\ catalogue' = [catalogue EXCEPT ![l] = Append(catalogue[l], [kind |-> "made", incarnation |-> IF Broken = "uses-a-number-again" THEN 1 ELSE Len(catalogue[l]) + 1])]
-    /\ UNCHANGED <<points, moves, copy, known, has, whose, gone>>
+    /\ catalogue' = [catalogue EXCEPT ![l] = Append(catalogue[l],
+            [kind |-> "created", incarnation |-> IF Broken = "uses-a-number-again" THEN 1 ELSE Len(catalogue[l]) + 1])]
+    /\ UNCHANGED <<upstream, moves, copy, applied, tables, origins, dropped>>
 
 Delete(l, incarnation) ==
     /\ Len(catalogue[l]) < MaxRecords
     /\ incarnation \in Alive(catalogue[l])
     /\ catalogue' = [catalogue EXCEPT ![l] = Append(catalogue[l], [kind |-> "deleted", incarnation |-> incarnation])]
-    /\ UNCHANGED <<points, moves, copy, known, has, whose, gone>>
+    /\ UNCHANGED <<upstream, moves, copy, applied, tables, origins, dropped>>
 
 (* The follower site. *)
-Point(l) ==
-    /\ l # points
+SetUpstream(l) ==
+    /\ l # upstream
     /\ moves < MaxMoves
     /\ moves' = moves + 1
-    /\ points' = l
-    /\ UNCHANGED <<catalogue, copy, known, has, whose, gone>>
+    /\ upstream' = l
+    /\ UNCHANGED <<catalogue, copy, applied, tables, origins, dropped>>
 
-IsOurHistory == points = Ours \/ Broken = "ignores-the-history"
+IsSameHistory == upstream = HomeLeader \/ Broken = "ignores-the-history"
 
 (* The catalogue is replicated like a table, record by record. *)
 PullCatalogue ==
-    /\ IsOurHistory
-    /\ Len(copy) < Len(catalogue[points])
-    /\ copy' = Append(copy, catalogue[points][Len(copy) + 1])
-    /\ UNCHANGED <<catalogue, points, moves, known, has, whose, gone>>
+    /\ IsSameHistory
+    /\ Len(copy) < Len(catalogue[upstream])
+    /\ copy' = Append(copy, catalogue[upstream][Len(copy) + 1])
+    /\ UNCHANGED <<catalogue, upstream, moves, applied, tables, origins, dropped>>
 
-Learn(n) ==
-    /\ known[n] < Len(copy)
-    /\ known' = [known EXCEPT ![n] = known[n] + 1]
-    /\ UNCHANGED <<catalogue, points, moves, copy, has, whose, gone>>
+ApplyRecord(n) ==
+    /\ applied[n] < Len(copy)
+    /\ applied' = [applied EXCEPT ![n] = applied[n] + 1]
+    /\ UNCHANGED <<catalogue, upstream, moves, copy, tables, origins, dropped>>
 
 Start(n, incarnation) ==
-    /\ incarnation \in Alive(Prefix(copy, known[n])) \ has[n]
-    /\ has' = [has EXCEPT ![n] = has[n] \union {incarnation}]
-    /\ UNCHANGED <<catalogue, points, moves, copy, known, whose, gone>>
+    /\ incarnation \in Alive(Prefix(copy, applied[n])) \ tables[n]
+    /\ tables' = [tables EXCEPT ![n] = tables[n] \union {incarnation}]
+    /\ UNCHANGED <<catalogue, upstream, moves, copy, applied, origins, dropped>>
 
 (* Data is only deleted by a tombstone of its own incarnation. *)
 Drop(n, incarnation) ==
-    /\ incarnation \in has[n]
-    /\ \/ incarnation \in Deleted(Prefix(copy, known[n]))
-       \/ Broken = "deletes-what-is-not-listed" /\ \E seen \in 0..Len(catalogue[points]) : incarnation \notin Alive(Prefix(catalogue[points], seen))
-    /\ has' = [has EXCEPT ![n] = has[n] \ {incarnation}]
-    /\ whose' = [whose EXCEPT ![n] = {d \in whose[n] : d.incarnation # incarnation}]
-    /\ gone' = [gone EXCEPT ![n] = gone[n] \union {incarnation}]
-    /\ UNCHANGED <<catalogue, points, moves, copy, known>>
+    /\ incarnation \in tables[n]
+    /\ \/ incarnation \in Deleted(Prefix(copy, applied[n]))
+       \/ Broken = "deletes-what-is-not-listed" /\ \E seen \in 0..Len(catalogue[upstream]) :
+               incarnation \notin Alive(Prefix(catalogue[upstream], seen))
+    /\ tables' = [tables EXCEPT ![n] = tables[n] \ {incarnation}]
+    /\ origins' = [origins EXCEPT ![n] = {d \in origins[n] : d.incarnation # incarnation}]
+    /\ dropped' = [dropped EXCEPT ![n] = dropped[n] \union {incarnation}]
+    /\ UNCHANGED <<catalogue, upstream, moves, copy, applied>>
 
 (* Requests and answers have history and incarnation. *)
-Pull(n, incarnation, theirs) ==
-    /\ incarnation \in has[n]
-    /\ theirs \in Alive(catalogue[points])
-    /\ IsOurHistory
-    /\ theirs = incarnation \/ Broken = "goes-by-the-name"
-    /\ whose' = [whose EXCEPT ![n] = whose[n] \union {[incarnation |-> incarnation, site |-> points, theirs |-> theirs]}]
-    /\ UNCHANGED <<catalogue, points, moves, copy, known, has, gone>>
+Pull(n, incarnation, source) ==
+    /\ incarnation \in tables[n]
+    /\ source \in Alive(catalogue[upstream])
+    /\ IsSameHistory
+    /\ source = incarnation \/ Broken = "goes-by-the-name"
+    /\ origins' = [origins EXCEPT ![n] = origins[n] \union {[incarnation |-> incarnation, site |-> upstream, source |-> source]}]
+    /\ UNCHANGED <<catalogue, upstream, moves, copy, applied, tables, dropped>>
 
 Next ==
     \/ PullCatalogue
-    \/ \E l \in Leaders : Create(l) \/ Point(l) \/ \E incarnation \in 1..MaxRecords : Delete(l, incarnation)
-    \/ \E n \in Nodes : Learn(n)
-    \/ \E n \in Nodes, incarnation \in 1..MaxRecords : Start(n, incarnation) \/ Drop(n, incarnation) \/ \E theirs \in 1..MaxRecords : Pull(n, incarnation, theirs)
+    \/ \E l \in Leaders : Create(l) \/ SetUpstream(l) \/ \E incarnation \in 1..MaxRecords : Delete(l, incarnation)
+    \/ \E n \in Nodes : ApplyRecord(n)
+    \/ \E n \in Nodes, incarnation \in 1..MaxRecords :
+        Start(n, incarnation) \/ Drop(n, incarnation) \/ \E source \in 1..MaxRecords : Pull(n, incarnation, source)
 
 Spec == Init /\ [][Next]_vars
 
 ------------------------------------------------------------------------------
 TypeOK ==
-    /\ \A n \in Nodes : known[n] \in 0..Len(copy)
-    /\ \A n \in Nodes : has[n] \subseteq 1..MaxRecords
+    /\ \A n \in Nodes : applied[n] \in 0..Len(copy)
+    /\ \A n \in Nodes : tables[n] \subseteq 1..MaxRecords
 
 (* G7: a table only has data of its own incarnation. *)
-OneIncarnation == \A n \in Nodes : \A d \in whose[n] : d.site = Ours /\ d.theirs = d.incarnation
+OneIncarnation == \A n \in Nodes : \A d \in origins[n] : d.site = HomeLeader /\ d.source = d.incarnation
 
 (* Only tables that were deleted at its own leader site are deleted. *)
-DeletedByOrder == \A n \in Nodes : gone[n] \subseteq Deleted(catalogue[Ours])
+DroppedOnlyIfDeleted == \A n \in Nodes : dropped[n] \subseteq Deleted(catalogue[HomeLeader])
 
 (* Incarnation numbers are unique, so a record belongs to one incarnation. *)
-NumbersAreNew ==
+UniqueIncarnations ==
     \A l \in Leaders : \A i, j \in 1..Len(catalogue[l]) :
-        (i # j /\ catalogue[l][i].kind = "made" /\ catalogue[l][j].kind = "made") => catalogue[l][i].incarnation # catalogue[l][j].incarnation
+        (i # j /\ catalogue[l][i].kind = "created" /\ catalogue[l][j].kind = "created")
+                => catalogue[l][i].incarnation # catalogue[l][j].incarnation
 
 (* The follower site's catalogue is a prefix of its leader site's. *)
-CatalogueIsOurs == Len(copy) <= Len(catalogue[Ours]) /\ copy = Prefix(catalogue[Ours], Len(copy))
+CatalogueIsPrefix == Len(copy) <= Len(catalogue[HomeLeader]) /\ copy = Prefix(catalogue[HomeLeader], Len(copy))
 =============================================================================

@@ -3,14 +3,14 @@
    candidates, and node 3 may lose its disk: a candidate may then still have the vote of the former disk. For TLC only. *)
 EXTENDS TableRaft
 
-Few ==
+RestrictedNext ==
     \/ Propose(1) \/ Sync(1) \/ Sync(2) \/ Acknowledge(2, 1)
-    \/ \E n \in {4, 5} : Receive(n, 1, 0, Len(led[1])) \/ Sync(n) \/ Acknowledge(n, 1)
-    \/ Receive(2, 1, 0, Len(led[1]))
+    \/ \E n \in {4, 5} : Receive(n, 1, 0, Len(leaderLog[1])) \/ Sync(n) \/ Acknowledge(n, 1)
+    \/ Receive(2, 1, 0, Len(leaderLog[1]))
     \/ Len(log[1]) > 0 /\ Commit(1, Len(log[1]))
-    \/ \E candidate \in {2, 4} : Stand(candidate) \/ Win(candidate) \/ \E n \in Nodes : Vote(candidate, n)
-    \/ Wipe(3) \/ ComeBack(3, 1)
-    \/ \E others \in SUBSET (Nodes \ {3}) : AskTerms(3, others)
+    \/ \E candidate \in {2, 4} : Campaign(candidate) \/ BecomeLeader(candidate) \/ \E n \in Nodes : Vote(candidate, n)
+    \/ Wipe(3) \/ Rejoin(3, 1)
+    \/ \E others \in SUBSET (Nodes \ {3}) : QueryTerms(3, others)
 
-FewSpec == Init /\ [][Few]_vars
+RestrictedSpec == Init /\ [][RestrictedNext]_vars
 =============================================================================

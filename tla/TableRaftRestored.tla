@@ -10,46 +10,46 @@
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS
-    Nodes,      \* the members, numbers from 1 on
-    MaxTerm,    \* no election after this term
-    Restored,   \* the nodes on which a copy is put back, once on each
-    RestoreBy,  \* no copy is put back when a later term has begun
-    Copies,     \* "directories": the node notices that its disk is a copy, and the others have theirs; "images": it does not notice
-    HasWrites,  \* FALSE: no entry contains a write. The chain hash covers writes only
-    Broken      \* what is done wrong; "nothing" is the system
+    Nodes,           \* the members, numbers from 1 on
+    MaxTerm,         \* no election after this term
+    RestorableNodes, \* the nodes on which a copy is put back, once on each
+    MaxRestoreTerm,  \* no copy is put back when a later term has begun
+    Copies,          \* "directories": the node notices that its disk is a copy, and the others have theirs; "images": it does not notice
+    HasWrites,       \* FALSE: no entry contains a write. The chain hash covers writes only
+    Broken           \* what is done wrong; "nothing" is the system
 
 VARIABLES
-    term,       \* node -> its term
-    vote,       \* node -> the node that it has voted for in this term, 0: none
-    log,        \* node -> its entries, [term, write]
-    applied,    \* node -> the index up to which it has committed and applied its log
-    leader,     \* node -> the leader that it knows, itself if it leads, 0: none
-    acked,      \* node -> whether it has acknowledged that leader's own entry, which is the last one of the leader's log
-    verdict,    \* node -> result of its comparison with that leader: "unknown", "same" or "differs"; "empty": it has dropped its data
-    putBack,    \* the nodes on which a copy was put back
-    kept        \* the entries that must not be lost
+    term,        \* node -> its term
+    vote,        \* node -> the node that it has voted for in this term, 0: none
+    log,         \* node -> its entries, [term, write]
+    applied,     \* node -> the index up to which it has committed and applied its log
+    leader,      \* node -> the leader that it knows, itself if it leads, 0: none
+    acked,       \* node -> whether it has acknowledged that leader's own entry, which is the last one of the leader's log
+    verdict,     \* node -> result of its comparison with that leader: "unknown", "same" or "differs"; "empty": it has dropped its data
+    restored,    \* the nodes on which a copy was put back
+    acknowledged \* the entries that must not be lost
 
-vars == <<term, vote, log, applied, leader, acked, verdict, putBack, kept>>
+vars == <<term, vote, log, applied, leader, acked, verdict, restored, acknowledged>>
 
 Terms == 1..MaxTerm
-Nobody == 0
+None == 0
 Min(a, b) == IF a < b THEN a ELSE b
 Max(a, b) == IF a > b THEN a ELSE b
-IsMajority(some) == 2 * Cardinality(some) > Cardinality(Nodes)
+IsMajority(nodes) == 2 * Cardinality(nodes) > Cardinality(Nodes)
 (* More votes than these change nothing for the candidate. *)
-Quorums == {some \in SUBSET Nodes : IsMajority(some) /\ \A n \in some : ~IsMajority(some \ {n})}
+Quorums == {nodes \in SUBSET Nodes : IsMajority(nodes) /\ \A n \in nodes : ~IsMajority(nodes \ {n})}
 Prefix(entries, length) == SubSeq(entries, 1, length)
 LastTerm(entries) == IF entries = <<>> THEN 0 ELSE entries[Len(entries)].term
 IsPrefix(a, b) == Len(a) <= Len(b) /\ Prefix(b, Len(a)) = a
 
 (* A write is unique: who proposed it, and how many copies had been put back by then. *)
 NoWrite == <<0, 0>>
-NewWrite(n) == IF HasWrites THEN <<n, Cardinality(putBack)>> ELSE NoWrite
+NewWrite(n) == IF HasWrites THEN <<n, Cardinality(restored)>> ELSE NoWrite
 Writes(entries) == SelectSeq([i \in 1..Len(entries) |-> entries[i].write], LAMBDA write : write # NoWrite)
 
 History(n) == Prefix(log[n], applied[n])
-Leads(n) == leader[n] = n
-Follows(n, l) == n # l /\ leader[n] = l /\ Leads(l) /\ term[n] = term[l]
+IsLeader(n) == leader[n] = n
+Follows(n, l) == n # l /\ leader[n] = l /\ IsLeader(l) /\ term[n] = term[l]
 Followers(l) == {n \in Nodes : Follows(n, l)}
 
 (* Node 1 leads term 1 with the votes of all and has proposed an entry. The copies are of this moment. *)
@@ -63,8 +63,8 @@ Init ==
     /\ leader = [n \in Nodes |-> 1]
     /\ acked = [n \in Nodes |-> FALSE]
     /\ verdict = [n \in Nodes |-> "unknown"]
-    /\ putBack = {}
-    /\ kept = <<>>
+    /\ restored = {}
+    /\ acknowledged = <<>>
 
 ------------------------------------------------------------------------------
 (* Raft. *)
@@ -77,14 +77,14 @@ Elect(n, t, voters) ==
     /\ n \in voters
     /\ t > term[n] /\ \E m \in Nodes : t <= term[m] + 1
     /\ \A v \in voters : verdict[v] # "empty"
-    /\ \A v \in voters \ {n} : IsUpToDate(n, v) /\ (term[v] < t \/ (term[v] = t /\ vote[v] \in {Nobody, n}))
+    /\ \A v \in voters \ {n} : IsUpToDate(n, v) /\ (term[v] < t \/ (term[v] = t /\ vote[v] \in {None, n}))
     /\ term' = [v \in Nodes |-> IF v \in voters THEN t ELSE term[v]]
     /\ vote' = [v \in Nodes |-> IF v \in voters THEN n ELSE vote[v]]
     /\ leader' = [v \in Nodes |-> IF v \in voters THEN n ELSE leader[v]]
     /\ acked' = [v \in Nodes |-> IF v \in voters THEN FALSE ELSE acked[v]]
     /\ verdict' = [v \in Nodes |-> IF v \in voters THEN "unknown" ELSE verdict[v]]
     /\ log' = [log EXCEPT ![n] = Append(log[n], [term |-> t, write |-> NewWrite(n)])]
-    /\ UNCHANGED <<applied, putBack, kept>>
+    /\ UNCHANGED <<applied, restored, acknowledged>>
 
 (* Every leader has all committed entries. So if a message has another entry where this node has applied one, the histories differ. *)
 Contradicts(n, l, from, upTo) ==
@@ -96,31 +96,31 @@ Contradicts(n, l, from, upTo) ==
 (* AppendEntries: the leader's entries from + 1 to upTo, and the term of the entry before them. They can be any part of its log, and come
    repeatedly or never. *)
 Receive(n, l, from, upTo) ==
-    LET mine == log[n]
-        theirs == log[l]
+    LET local == log[n]
+        remote == log[l]
         isNewTerm == term[n] # term[l]
         isNewLeader == isNewTerm \/ leader[n] # l
         known == IF isNewTerm \/ (isNewLeader /\ Broken # "compares-once-a-term") THEN "unknown" ELSE verdict[n]
         differs == known = "differs" \/ Contradicts(n, l, from, upTo)
-        matches == from <= Len(mine) /\ (from = 0 \/ mine[from].term = theirs[from].term)
+        matches == from <= Len(local) /\ (from = 0 \/ local[from].term = remote[from].term)
         accepts == matches /\ (~differs \/ Broken = "acknowledges-while-it-differs")
         (* As in EntryLog: where terms match nothing is replaced. *)
-        new == {i \in (from + 1)..upTo : i > Len(mine) \/ (i > applied[n] /\ mine[i].term # theirs[i].term)}
+        new == {i \in (from + 1)..upTo : i > Len(local) \/ (i > applied[n] /\ local[i].term # remote[i].term)}
         first == CHOOSE i \in new : \A j \in new : i <= j
         committed == IF accepts THEN Max(applied[n], Min(applied[l], upTo)) ELSE applied[n]
         isStale == committed > applied[n] /\ Broken # "trusts-an-old-comparison"
     IN
-    /\ Leads(l) /\ n # l
+    /\ IsLeader(l) /\ n # l
     /\ verdict[n] # "empty"
     /\ term[l] >= term[n]
     /\ term' = [term EXCEPT ![n] = term[l]]
-    /\ vote' = [vote EXCEPT ![n] = IF isNewTerm THEN Nobody ELSE vote[n]]
+    /\ vote' = [vote EXCEPT ![n] = IF isNewTerm THEN None ELSE vote[n]]
     /\ leader' = [leader EXCEPT ![n] = l]
-    /\ log' = [log EXCEPT ![n] = IF accepts /\ new # {} THEN Prefix(mine, first - 1) \o SubSeq(theirs, first, upTo) ELSE mine]
+    /\ log' = [log EXCEPT ![n] = IF accepts /\ new # {} THEN Prefix(local, first - 1) \o SubSeq(remote, first, upTo) ELSE local]
     /\ applied' = [applied EXCEPT ![n] = committed]
-    /\ acked' = [acked EXCEPT ![n] = (~isNewLeader /\ acked[n]) \/ (accepts /\ upTo = Len(theirs))]
+    /\ acked' = [acked EXCEPT ![n] = (~isNewLeader /\ acked[n]) \/ (accepts /\ upTo = Len(remote))]
     /\ verdict' = [verdict EXCEPT ![n] = IF differs THEN "differs" ELSE IF isStale THEN "unknown" ELSE known]
-    /\ UNCHANGED <<putBack, kept>>
+    /\ UNCHANGED <<restored, acknowledged>>
 
 (* After an image was put back, committed entries are safe again when each other node has a prefix of the leader's log, or knows that it
    differs and has no entry of this term. *)
@@ -128,13 +128,13 @@ HasRecovered(l) ==
     \A n \in Nodes \ {l} : Follows(n, l) /\ (IsPrefix(log[n], log[l]) \/ (verdict[n] = "differs" /\ LastTerm(log[n]) < term[l]))
 
 Commit(l) ==
-    LET isSafe == Copies = "directories" \/ putBack = {} \/ HasRecovered(l) IN
-    /\ Leads(l)
+    LET isSafe == Copies = "directories" \/ restored = {} \/ HasRecovered(l) IN
+    /\ IsLeader(l)
     /\ applied[l] < Len(log[l])
     /\ IsMajority({l} \union {n \in Followers(l) : acked[n]})
     /\ applied' = [applied EXCEPT ![l] = Len(log[l])]
-    /\ kept' = IF isSafe /\ Len(log[l]) > Len(kept) THEN log[l] ELSE kept
-    /\ UNCHANGED <<term, vote, log, leader, acked, verdict, putBack>>
+    /\ acknowledged' = IF isSafe /\ Len(log[l]) > Len(acknowledged) THEN log[l] ELSE acknowledged
+    /\ UNCHANGED <<term, vote, log, leader, acked, verdict, restored>>
 
 (* The leader has applied its own entry, so all that was committed before, and a majority follows it. *)
 HasBarrier(l) == applied[l] = Len(log[l]) /\ IsMajority({l} \union Followers(l))
@@ -145,23 +145,23 @@ HasBarrier(l) == applied[l] = Len(log[l]) /\ IsMajority({l} \union Followers(l))
 (* The node is stopped, and started with the copy. Its followers lose their leader. *)
 Restore(n) ==
     LET drops == Copies = "directories" /\ Broken # "does-not-notice-a-copy" IN
-    /\ n \in Restored \ putBack
-    /\ \A m \in Nodes : term[m] <= RestoreBy
+    /\ n \in RestorableNodes \ restored
+    /\ \A m \in Nodes : term[m] <= MaxRestoreTerm
     /\ term' = [term EXCEPT ![n] = IF drops THEN 0 ELSE 1]
-    /\ vote' = [vote EXCEPT ![n] = IF drops THEN Nobody ELSE 1]
+    /\ vote' = [vote EXCEPT ![n] = IF drops THEN None ELSE 1]
     /\ log' = [log EXCEPT ![n] = IF drops THEN <<>> ELSE FirstLog(n)]
     /\ applied' = [applied EXCEPT ![n] = 0]
-    /\ leader' = [m \in Nodes |-> IF m = n \/ leader[m] = n THEN Nobody ELSE leader[m]]
+    /\ leader' = [m \in Nodes |-> IF m = n \/ leader[m] = n THEN None ELSE leader[m]]
     /\ acked' = [acked EXCEPT ![n] = FALSE]
     /\ verdict' = [verdict EXCEPT ![n] = IF drops THEN "empty" ELSE "unknown"]
-    /\ putBack' = putBack \union {n}
-    /\ kept' = IF Copies = "images" THEN <<>> ELSE kept
+    /\ restored' = restored \union {n}
+    /\ acknowledged' = IF Copies = "images" THEN <<>> ELSE acknowledged
 
 (* A node that has dropped its data does not vote until it has the state of a leader whose term is the latest. TableRaft has the details:
-   AskTerms and ComeBack. *)
+   QueryTerms and Rejoin. *)
 Recover(n, l) ==
     /\ verdict[n] = "empty"
-    /\ Leads(l) /\ HasBarrier(l)
+    /\ IsLeader(l) /\ HasBarrier(l)
     /\ \A m \in Nodes : term[m] <= term[l]
     /\ term' = [term EXCEPT ![n] = term[l]]
     /\ vote' = [vote EXCEPT ![n] = l]
@@ -169,7 +169,7 @@ Recover(n, l) ==
     /\ applied' = [applied EXCEPT ![n] = applied[l]]
     /\ leader' = [leader EXCEPT ![n] = l]
     /\ verdict' = [verdict EXCEPT ![n] = "unknown"]
-    /\ UNCHANGED <<acked, putBack, kept>>
+    /\ UNCHANGED <<acked, restored, acknowledged>>
 
 IsSame(n, l) ==
     /\ applied[n] <= applied[l]
@@ -185,7 +185,7 @@ Compare(n, l) ==
     /\ verdict[n] = "unknown" \/ (verdict[n] = "differs" /\ Broken = "forgets-that-it-differs")
     /\ applied[n] <= applied[l] \/ HasBarrier(l) \/ Broken = "judges-without-a-barrier"
     /\ verdict' = [verdict EXCEPT ![n] = IF IsSame(n, l) THEN "same" ELSE "differs"]
-    /\ UNCHANGED <<term, vote, log, applied, leader, acked, putBack, kept>>
+    /\ UNCHANGED <<term, vote, log, applied, leader, acked, restored, acknowledged>>
 
 (* The leader's state replaces state and log of a node that differs. Term and vote stay. The leader may count an entry that the node has
    acknowledged, so the state must contain it. *)
@@ -195,15 +195,15 @@ Replace(n, l) ==
     /\ acked[n] => applied[l] = Len(log[l])
     /\ log' = [log EXCEPT ![n] = History(l)]
     /\ applied' = [applied EXCEPT ![n] = applied[l]]
-    /\ vote' = [vote EXCEPT ![n] = IF Broken = "forgets-its-vote-with-its-state" THEN Nobody ELSE vote[n]]
+    /\ vote' = [vote EXCEPT ![n] = IF Broken = "forgets-its-vote-with-its-state" THEN None ELSE vote[n]]
     /\ verdict' = [verdict EXCEPT ![n] = "unknown"]
-    /\ UNCHANGED <<term, leader, acked, putBack, kept>>
+    /\ UNCHANGED <<term, leader, acked, restored, acknowledged>>
 
 ------------------------------------------------------------------------------
 Next ==
     \/ \E n \in Nodes : Restore(n)
     \/ \E n \in Nodes, t \in Terms, voters \in Quorums : Elect(n, t, voters)
-    \/ \E l \in {n \in Nodes : Leads(n)} :
+    \/ \E l \in {n \in Nodes : IsLeader(n)} :
         \/ Commit(l)
         \/ \E n \in Nodes : Compare(n, l) \/ Replace(n, l) \/ Recover(n, l)
         \/ \E n \in Nodes : \E upTo \in 0..Len(log[l]) : \E from \in 0..upTo : Receive(n, l, from, upTo)
@@ -213,31 +213,31 @@ Spec == Init /\ [][Next]_vars
 (* For TLC: what a node remembers of a former leader makes no difference. *)
 Role(n) ==
     IF verdict[n] = "empty" THEN <<"empty">>
-    ELSE IF Leads(n) THEN <<"leads">>
-    ELSE IF leader[n] # Nobody /\ Follows(n, leader[n]) THEN <<"follows", leader[n], acked[n], verdict[n]>>
+    ELSE IF IsLeader(n) THEN <<"leads">>
+    ELSE IF leader[n] # None /\ Follows(n, leader[n]) THEN <<"follows", leader[n], acked[n], verdict[n]>>
     ELSE <<"has no leader">>
-View == <<term, vote, log, applied, putBack, kept, [n \in Nodes |-> Role(n)]>>
+View == <<term, vote, log, applied, restored, acknowledged, [n \in Nodes |-> Role(n)]>>
 
 ------------------------------------------------------------------------------
 (* No committed entry is lost: the leader of the latest term has all. *)
-NothingLost == \A l \in Nodes : (Leads(l) /\ \A n \in Nodes : term[n] <= term[l]) => IsPrefix(kept, log[l])
+NothingLost == \A l \in Nodes : (IsLeader(l) /\ \A n \in Nodes : term[n] <= term[l]) => IsPrefix(acknowledged, log[l])
 
 (* A follower whose comparison said "same" has applied a part of its leader's history. *)
-NoSilentDifference ==
+NoSilentDivergence ==
     \A n, l \in Nodes :
         (Follows(n, l) /\ (verdict[n] = "same" \/ Broken = "does-not-compare")) => IsPrefix(Writes(History(n)), Writes(log[l]))
 
 (* Two nodes lead one term only if a copy was put back between their elections. *)
 ElectionSafety ==
     \A a, b \in Nodes :
-        (a # b /\ Leads(a) /\ Leads(b) /\ term[a] = term[b]) => log[a][Len(log[a])].write[2] # log[b][Len(log[b])].write[2]
+        (a # b /\ IsLeader(a) /\ IsLeader(b) /\ term[a] = term[b]) => log[a][Len(log[a])].write[2] # log[b][Len(log[b])].write[2]
 
 (* Only an image makes nodes differ. *)
-NoFalseAlarm == (Copies = "directories" \/ putBack = {}) => \A n \in Nodes : verdict[n] # "differs"
+NoFalseAlarm == (Copies = "directories" \/ restored = {}) => \A n \in Nodes : verdict[n] # "differs"
 
 TypeOK ==
     \A n \in Nodes :
-        /\ term[n] \in 0..MaxTerm /\ vote[n] \in {Nobody} \union Nodes /\ leader[n] \in {Nobody} \union Nodes
+        /\ term[n] \in 0..MaxTerm /\ vote[n] \in {None} \union Nodes /\ leader[n] \in {None} \union Nodes
         /\ applied[n] <= Len(log[n]) /\ Len(log[n]) <= MaxTerm
         /\ verdict[n] \in {"unknown", "same", "differs", "empty"}
 =============================================================================

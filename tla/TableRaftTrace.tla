@@ -4,34 +4,34 @@
    behaviour if TLC refutes Unfinished. *)
 EXTENDS TableRaft, TraceData
 
-VARIABLE at
+VARIABLE position
 
 (* A vote may arrive after the candidate has won. A node that learns of a term from its leader votes for that leader, which changes nothing any more. *)
-VoteOrHear(candidate, voter) ==
+VoteOrUpdateTerm(candidate, voter) ==
     \/ Vote(candidate, voter)
-    \/ role[candidate] # "candidate" /\ HearTerm(voter, candidate)
-    \/ role[candidate] = "leader" /\ term[voter] = term[candidate] /\ vote[voter] = Nobody /\ UNCHANGED vars
+    \/ role[candidate] # "candidate" /\ UpdateTerm(voter, candidate)
+    \/ role[candidate] = "leader" /\ term[voter] = term[candidate] /\ vote[voter] = None /\ UNCHANGED vars
 
 (* The leader may know it already. *)
-Learns(n, leader, index) ==
-    \/ acked[leader][n] >= index /\ UNCHANGED vars
-    \/ Acknowledge(n, leader) /\ acked'[leader][n] >= index
+EnsureAcknowledged(n, leader, index) ==
+    \/ matchIndex[leader][n] >= index /\ UNCHANGED vars
+    \/ Acknowledge(n, leader) /\ matchIndex'[leader][n] >= index
 
-Do(action) ==
-    CASE action[1] = "Stand" -> Stand(action[2])
-      [] action[1] = "Vote" -> VoteOrHear(action[2], action[3])
-      [] action[1] = "HearTerm" -> \E m \in Nodes : term[m] = action[3] /\ HearTerm(action[2], m)
-      [] action[1] = "Win" -> Win(action[2])
+Replay(action) ==
+    CASE action[1] = "Stand" -> Campaign(action[2])
+      [] action[1] = "Vote" -> VoteOrUpdateTerm(action[2], action[3])
+      [] action[1] = "HearTerm" -> \E m \in Nodes : term[m] = action[3] /\ UpdateTerm(action[2], m)
+      [] action[1] = "Win" -> BecomeLeader(action[2])
       [] action[1] = "Propose" -> Propose(action[2])
       [] action[1] = "Receive" -> Receive(action[2], action[3], action[4], action[5])
       [] action[1] = "Sync" -> Sync(action[2])
-      [] action[1] = "Acknowledge" -> Learns(action[2], action[3], action[4])
+      [] action[1] = "Acknowledge" -> EnsureAcknowledged(action[2], action[3], action[4])
       [] action[1] = "Commit" -> Commit(action[2], action[3])
       [] action[1] = "Crash" -> Crash(action[2])
 
 TraceSpec ==
-    /\ Init /\ at = 1
-    /\ [][at <= Len(Trace) /\ Do(Trace[at]) /\ at' = at + 1]_<<vars, at>>
+    /\ Init /\ position = 1
+    /\ [][position <= Len(Trace) /\ Replay(Trace[position]) /\ position' = position + 1]_<<vars, position>>
 
-Unfinished == at <= Len(Trace)
+Unfinished == position <= Len(Trace)
 =============================================================================

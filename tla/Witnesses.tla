@@ -9,34 +9,34 @@
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
-    Sites,        \* numbered from 1 to 9; site 1 leads at first
-    First,        \* the voters at first
-    Second,       \* the voters that a leader site may change to
-    Lease,        \* in ticks
+    Sites,         \* numbered from 1 to 9; site 1 leads at first
+    OldVoters,     \* the voters at first
+    NewVoters,     \* the voters that a leader site may change to
+    LeaseDuration, \* in ticks
     MaxForced, MaxHandovers, MaxCrashes,
-    Broken        \* the injected bug; "nothing" is the correct system
+    Broken         \* the injected bug; "nothing" is the correct system
 
 VARIABLES
-    site,   \* site -> see Idle
-    voter,  \* voter -> see Fresh
-    used,   \* how many promotions, handovers and crashes there were
-    newest  \* history: the highest epoch that has held a lease
+    site,          \* site -> see Idle
+    voter,         \* voter -> see InitialVoter
+    used,          \* how many promotions, handovers and crashes there were
+    maxLeasedEpoch \* history: the highest epoch that has held a lease
 
-vars == <<site, voter, used, newest>>
-Voters == First \union Second
+vars == <<site, voter, used, maxLeasedEpoch>>
+Voters == OldVoters \union NewVoters
 
 Max(a, b) == IF a > b THEN a ELSE b
-Less(ticks) == IF ticks > 0 THEN ticks - 1 ELSE 0
+Decrement(ticks) == IF ticks > 0 THEN ticks - 1 ELSE 0
 
 (* The last digit of an epoch is its site. *)
-After(epoch, steps, s) == 10 * (epoch \div 10 + steps) + s
+NextEpoch(epoch, steps, s) == 10 * (epoch \div 10 + steps) + s
 SiteOf(epoch) == epoch % 10
 
-(* Version 1 is First, 2 is the joint set, and 3 is Second. *)
+(* Version 1 is OldVoters, 2 is the joint set, and 3 is NewVoters. *)
 FirstSet == [epoch |-> 1, version |-> 1]
 IsOlder(a, b) == a.epoch < b.epoch \/ (a.epoch = b.epoch /\ a.version < b.version)
-IsMajority(some, all) == 2 * Cardinality(some \intersect all) > Cardinality(all)
-IsQuorum(some, set) == (set.version < 3 => IsMajority(some, First)) /\ (set.version > 1 => IsMajority(some, Second))
+IsMajority(voters, all) == 2 * Cardinality(voters \intersect all) > Cardinality(all)
+IsQuorum(voters, set) == (set.version < 3 => IsMajority(voters, OldVoters)) /\ (set.version > 1 => IsMajority(voters, NewVoters))
 
 (* grants: what is left of each voter's answer to the present request. lease: what is left of its lease, or of its reservation.
    age: ticks since it first held the lease with its set, plus 1. missed (history): another site had the lease after its catch-up. *)
@@ -44,123 +44,124 @@ NoGrants == [v \in Voters |-> 0]
 Idle == [phase |-> "idle", epoch |-> 0, set |-> FirstSet, grants |-> NoGrants, lease |-> 0, age |-> 0, missed |-> FALSE]
 
 (* promised and set are durable. held and reserved: the ticks for which holder and candidate count. *)
-Fresh == [promised |-> 1, set |-> FirstSet, holder |-> 0, held |-> 0, candidate |-> 0, reserved |-> 0]
+InitialVoter == [promised |-> 1, set |-> FirstSet, holder |-> 0, held |-> 0, candidate |-> 0, reserved |-> 0]
 
 Acknowledges(s) == site[s].phase = "leading" /\ site[s].lease > 0
 HasQuorum(s, ticks) == IsQuorum({v \in Voters : site[s].grants[v] >= ticks}, site[s].set)
-Count(kind, most) == used[kind] < most /\ used' = [used EXCEPT ![kind] = @ + 1]
+Count(kind, limit) == used[kind] < limit /\ used' = [used EXCEPT ![kind] = @ + 1]
 
 Init ==
     /\ site = [s \in Sites |-> IF s = 1 THEN [Idle EXCEPT !.phase = "leading", !.epoch = 1] ELSE Idle]
-    /\ voter = [v \in Voters |-> Fresh]
-    /\ used = [forced |-> 0, handovers |-> 0, crashes |-> 0] /\ newest = 1
+    /\ voter = [v \in Voters |-> InitialVoter]
+    /\ used = [forced |-> 0, handovers |-> 0, crashes |-> 0] /\ maxLeasedEpoch = 1
 
 Tick ==
     /\ site' = [s \in Sites |-> [site[s] EXCEPT
-          !.grants = IF Broken = "counts-from-the-answer" THEN @ ELSE [v \in Voters |-> Less(@[v])],
-          !.lease = Less(@),
-          !.age = IF @ \in 1..Lease THEN @ + 1 ELSE @]]
+          !.grants = IF Broken = "counts-from-the-answer" THEN @ ELSE [v \in Voters |-> Decrement(@[v])],
+          !.lease = Decrement(@),
+          !.age = IF @ \in 1..LeaseDuration THEN @ + 1 ELSE @]]
     /\ voter' = [v \in Voters |-> [voter[v] EXCEPT
-          !.held = Less(@), !.holder = IF voter[v].held > 1 THEN @ ELSE 0,
-          !.reserved = Less(@), !.candidate = IF voter[v].reserved > 1 THEN @ ELSE 0]]
-    /\ UNCHANGED <<used, newest>>
+          !.held = Decrement(@), !.holder = IF voter[v].held > 1 THEN @ ELSE 0,
+          !.reserved = Decrement(@), !.candidate = IF voter[v].reserved > 1 THEN @ ELSE 0]]
+    /\ UNCHANGED <<used, maxLeasedEpoch>>
 
 -----------------------------------------------------------------------------
 (* The voter. *)
 
-Listens(v, s) == voter[v].candidate \in {0, s} /\ (~IsOlder(site[s].set, voter[v].set) \/ Broken = "answers-an-old-set")
+Admits(v, s) == voter[v].candidate \in {0, s} /\ (~IsOlder(site[s].set, voter[v].set) \/ Broken = "answers-an-old-set")
 IsFreeFor(v, s) == voter[v].held = 0 \/ voter[v].holder = s \/ Broken = "does-not-wait"
 
-Answer(v, s, next, holder) ==
+Respond(v, s, next, holder) ==
     IF IsFreeFor(v, s)
-    THEN /\ voter' = [voter EXCEPT ![v] = [next EXCEPT !.holder = holder, !.held = Lease]]
-         /\ site' = IF holder = s THEN [site EXCEPT ![s].grants[v] = Lease, ![s].epoch = Max(@, voter[v].promised)] ELSE site
+    THEN /\ voter' = [voter EXCEPT ![v] = [next EXCEPT !.holder = holder, !.held = LeaseDuration]]
+         /\ site' = IF holder = s THEN [site EXCEPT ![s].grants[v] = LeaseDuration, ![s].epoch = Max(@, voter[v].promised)] ELSE site
     ELSE voter' = [voter EXCEPT ![v] = next] /\ UNCHANGED site
 
 Reserve(v, s) ==
-    /\ site[s].phase = "reserving" /\ Listens(v, s)
-    /\ Answer(v, s, [voter[v] EXCEPT !.candidate = s, !.reserved = Lease], s)
-    /\ UNCHANGED <<used, newest>>
+    /\ site[s].phase = "reserving" /\ Admits(v, s)
+    /\ Respond(v, s, [voter[v] EXCEPT !.candidate = s, !.reserved = LeaseDuration], s)
+    /\ UNCHANGED <<used, maxLeasedEpoch>>
 
 (* A site that has handed over asks for its successor's epoch, and so passes the lease on. *)
 Promise(v, s) ==
-    /\ site[s].phase \in {"promising", "leading", "handed over"} /\ Listens(v, s) /\ site[s].epoch >= voter[v].promised
+    /\ site[s].phase \in {"promising", "leading", "handed over"} /\ Admits(v, s) /\ site[s].epoch >= voter[v].promised
     /\ LET next == [voter[v] EXCEPT !.promised = site[s].epoch, !.set = site[s].set]
-           hasBegun == next.set.epoch = next.promised /\ next.set # voter[v].set
-       IN Answer(v, s, IF hasBegun THEN [next EXCEPT !.candidate = 0, !.reserved = 0] ELSE next, SiteOf(site[s].epoch))
-    /\ UNCHANGED <<used, newest>>
+           hasEpochBegun == next.set.epoch = next.promised /\ next.set # voter[v].set
+       IN Respond(v, s, IF hasEpochBegun THEN [next EXCEPT !.candidate = 0, !.reserved = 0] ELSE next, SiteOf(site[s].epoch))
+    /\ UNCHANGED <<used, maxLeasedEpoch>>
 
 (* It does not know who holds its lease, so it waits for one. *)
 Restart(v) ==
     /\ Count("crashes", MaxCrashes)
-    /\ voter' = [voter EXCEPT ![v] = [Fresh EXCEPT
+    /\ voter' = [voter EXCEPT ![v] = [InitialVoter EXCEPT
           !.promised = IF Broken = "forgets-its-promise" THEN @ ELSE voter[v].promised,
           !.set = IF Broken = "forgets-its-promise" THEN @ ELSE voter[v].set,
-          !.held = IF Broken = "grants-right-after-a-start" THEN 0 ELSE Lease]]
-    /\ UNCHANGED <<site, newest>>
+          !.held = IF Broken = "grants-right-after-a-start" THEN 0 ELSE LeaseDuration]]
+    /\ UNCHANGED <<site, maxLeasedEpoch>>
 
 -----------------------------------------------------------------------------
 (* The candidate. It may die, or pause, between any two steps. Its set is as old as can be, or comes from any site or voter. *)
 
-Force(s) ==
+BeginPromotion(s) ==
     /\ site[s].phase = "idle" /\ Count("forced", MaxForced)
     /\ \E set \in {FirstSet} \union {site[other].set : other \in Sites} \union {voter[v].set : v \in Voters} :
           site' = [site EXCEPT ![s].phase = "reserving", ![s].set = set]
-    /\ UNCHANGED <<voter, newest>>
+    /\ UNCHANGED <<voter, maxLeasedEpoch>>
 
 (* The epoch skips one number, which a handover that no voter has heard of may have. *)
 CatchUp(s) ==
     /\ site[s].phase = "reserving"
-    /\ \E ticks \in 1..Lease :
+    /\ \E ticks \in 1..LeaseDuration :
           /\ HasQuorum(s, ticks)
           /\ site' = [site EXCEPT ![s].phase = "promising", ![s].grants = NoGrants, ![s].lease = ticks,
-                                  ![s].epoch = After(Max(@, site[s].set.epoch), 2, s)]
-    /\ UNCHANGED <<voter, used, newest>>
+                                  ![s].epoch = NextEpoch(Max(@, site[s].set.epoch), 2, s)]
+    /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
 
-Begin(s) ==
+CommitEpoch(s) ==
     /\ site[s].phase = "promising" /\ HasQuorum(s, 1) /\ (site[s].lease > 0 \/ Broken = "outlasts-its-reservation")
     /\ site' = [site EXCEPT ![s].phase = "leading", ![s].grants = NoGrants, ![s].lease = 0, ![s].set.epoch = site[s].epoch]
-    /\ UNCHANGED <<voter, used, newest>>
+    /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
 
 -----------------------------------------------------------------------------
 (* The leader site. *)
 
 Renew(s) ==
     /\ site[s].phase = "leading"
-    /\ \E ticks \in 1..Lease :
+    /\ \E ticks \in 1..LeaseDuration :
           /\ HasQuorum(s, ticks)
           /\ site' = [other \in Sites |->
-                IF other = s THEN [site[s] EXCEPT !.lease = Max(@, ticks), !.age = IF First = Second THEN 0 ELSE Max(@, 1)]
+                IF other = s THEN [site[s] EXCEPT !.lease = Max(@, ticks), !.age = IF OldVoters = NewVoters THEN 0 ELSE Max(@, 1)]
                 ELSE [site[other] EXCEPT !.missed = @ \/ site[other].phase \in {"promising", "leading"}]]
-    /\ newest' = Max(newest, site[s].epoch)
+    /\ maxLeasedEpoch' = Max(maxLeasedEpoch, site[s].epoch)
     /\ UNCHANGED <<voter, used>>
 
 HandOver(s, to) ==
     /\ Acknowledges(s) /\ site[to].phase = "idle" /\ Count("handovers", MaxHandovers)
-    /\ LET next == [Idle EXCEPT !.epoch = After(site[s].epoch, 1, to), !.set = site[s].set]
+    /\ LET next == [Idle EXCEPT !.epoch = NextEpoch(site[s].epoch, 1, to), !.set = site[s].set]
        IN site' = [site EXCEPT ![s] = [next EXCEPT !.phase = "handed over"], ![to] = [next EXCEPT !.phase = "leading"]]
-    /\ UNCHANGED <<voter, newest>>
+    /\ UNCHANGED <<voter, maxLeasedEpoch>>
 
 (* The set stays joint until the leases from the former voters alone have ended. *)
-Change(s) ==
-    /\ site[s].phase = "leading" /\ site[s].set.version < 3 /\ site[s].age > (IF site[s].set.version = 2 THEN Lease ELSE 0)
+ChangeVoters(s) ==
+    /\ site[s].phase = "leading" /\ site[s].set.version < 3 /\ site[s].age > (IF site[s].set.version = 2 THEN LeaseDuration ELSE 0)
     /\ LET version == IF Broken = "changes-in-one-step" THEN 3 ELSE site[s].set.version + 1
        IN site' = [site EXCEPT ![s].set = [epoch |-> site[s].epoch, version |-> version], ![s].grants = NoGrants, ![s].age = 0]
-    /\ UNCHANGED <<voter, used, newest>>
+    /\ UNCHANGED <<voter, used, maxLeasedEpoch>>
 
 Next ==
     \/ Tick
     \/ \E v \in Voters : Restart(v) \/ \E s \in Sites : Reserve(v, s) \/ Promise(v, s)
-    \/ \E s \in Sites : Force(s) \/ CatchUp(s) \/ Begin(s) \/ Renew(s) \/ Change(s) \/ \E to \in Sites : HandOver(s, to)
+    \/ \E s \in Sites :
+        BeginPromotion(s) \/ CatchUp(s) \/ CommitEpoch(s) \/ Renew(s) \/ ChangeVoters(s) \/ \E to \in Sites : HandOver(s, to)
 
 Spec == Init /\ [][Next]_vars
 
 (* Once a leader site could acknowledge a write, no former one can. *)
-OneLeaderSite == \A s \in Sites : Acknowledges(s) => site[s].epoch = newest
+OneLeaderSite == \A s \in Sites : Acknowledges(s) => site[s].epoch = maxLeasedEpoch
 
 (* No other site has acknowledged or confirmed a write since the leader site caught up. *)
 NothingAfterCatchUp == \A s \in Sites : Acknowledges(s) => ~site[s].missed
 
 (* Wanted to be refuted: the first leader site goes on in its epoch, after a candidate has had a majority and has died. *)
-NeverGoesOn == Broken = "goes-on-after-a-dead-candidate" => ~(Acknowledges(1) /\ \E s \in Sites : site[s].phase = "promising")
+NeverResumes == Broken = "goes-on-after-a-dead-candidate" => ~(Acknowledges(1) /\ \E s \in Sites : site[s].phase = "promising")
 =============================================================================

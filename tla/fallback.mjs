@@ -8,10 +8,10 @@ const [directory, module, configuration] = process.argv.slice(2);
 const { initSync, check_spec_with_cfg } = await import(pathToFileURL(resolve(directory, "tla_checker.js")));
 initSync({ module: readFileSync(join(directory, "tla_checker_bg.wasm")) });
 
-const mostStates = 1_000_000;
-const deepest = 1_000;
+const maxStates = 1_000_000;
+const maxDepth = 1_000;
 const settings = readFileSync(configuration, "utf8");
-const reply = JSON.parse(check_spec_with_cfg(readFileSync(module, "utf8"), settings, "{}", mostStates, deepest, true, false));
+const reply = JSON.parse(check_spec_with_cfg(readFileSync(module, "utf8"), settings, "{}", maxStates, maxDepth, true, false));
 
 // It tells an invariant by its place in the configuration.
 const invariants = /^INVARIANTS (.*)$/m.exec(settings)[1].trim().split(/\s+/);

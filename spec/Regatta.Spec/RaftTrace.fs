@@ -27,13 +27,13 @@ type Act =
     | Began of members: int64 * groupCommits: int64
     /// The state of a group when it was opened.
     | Opened of group: int64 * Kept * commit: int64
-    /// `Stand`, `Vote`, `HearTerm`, `Propose`, `Receive`, `Install` or `ComeBack`, identified by the written records.
+    /// `Campaign`, `Vote`, `UpdateTerm`, `Propose`, `Receive`, `Install` or `Rejoin`, identified by the written records.
     | Wrote of group: int64 * Step list
     /// A group commit contains all writes before this,
     | Taken of groupCommit: int64
     /// and that is `Sync`.
     | Synced of groupCommit: int64
-    /// `Win`.
+    /// `BecomeLeader`.
     | Won of group: int64 * term: int64
     /// `Acknowledge`: sent by the member,
     | Matched of group: int64 * term: int64 * index: int64

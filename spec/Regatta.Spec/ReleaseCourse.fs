@@ -197,6 +197,6 @@ let rules (bounds: Bounds) : (string * (State -> bool)) list =
 
     [ "EveryRingCounts", after Pass (fun last -> last.Kind <> Change || wasWell last)
       "BadNeverReturns", (fun state -> not state.HasReturned)
-      "SafeToRepeat", (fun state -> state.Goals.Count <= 1)
-      "GoesBack", goesBack
+      "IdempotentRollback", (fun state -> state.Goals.Count <= 1)
+      "RollbackProceeds", goesBack
       "CompletesOrIsStuck", completesOrIsStuck ]

@@ -143,6 +143,6 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
 /// The invariants with their names in TLA+.
 let rules: (string * (State -> bool)) list =
-    [ "OneMeaning", (fun state -> (Set.map fst state.Shown).Count = state.Shown.Count)
-      "CacheIsRight", (fun state -> state.Shown.Contains state.Cache)
+    [ "NoRevisionReuse", (fun state -> (Set.map fst state.Shown).Count = state.Shown.Count)
+      "CacheConsistency", (fun state -> state.Shown.Contains state.Cache)
       "NeverReplayed", (fun state -> not state.IsReplayed) ]

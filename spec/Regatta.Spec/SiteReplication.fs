@@ -175,7 +175,7 @@ let rules: (string * (State -> bool)) list =
         List.allPairs state.Nodes state.Nodes
         |> List.forall (fun (a, b) -> a.Applied <> b.Applied || (a.Data = b.Data && a.Revision = b.Revision))
 
-    [ "Prefix_G0", prefixes; "SameEverywhere", sameEverywhere ]
+    [ "Prefix_G0", prefixes; "ReplicasAgree", sameEverywhere ]
 
 /// States are equal if their texts are equal.
 let key (state: State) =

@@ -227,7 +227,7 @@ let rules: (string * (State -> bool)) list =
     [ ofEachRing "Confined" (fun state r ring -> state.Decisions |> List.exists (fun decision -> ring.Keys = set [ decision.Target[r] ]))
       ofEachRing "InOrder" (fun state r ring -> r = 0 || ring.Keys.Remove original |> Set.forall (fun n -> state.Passed.Contains(n, r - 1)))
       ofEachRing "Contained" (fun state r ring -> state.Rings[r].Length = 1 || (Set.intersect ring.Keys state.Acknowledged).IsEmpty)
-      ofEachRing "WaitsForAPerson" (fun state r ring ->
+      ofEachRing "WaitsForOperator" (fun state r ring ->
           not state.IsUnattended || ring.Release = (List.last state.Rings[r]).Release || ring.Release = state.Current.Stable)
       ofEachRing "HotfixStays" (fun state r ring -> state.Rings[r] |> List.forall (fun earlier -> earlier.Hotfix <= ring.Hotfix))
       ofEachRing "NeverStuck" (fun state r ring -> not state.IsRecovered || agrees ring state.Current r || ring.Mark < state.Current.Mark) ]

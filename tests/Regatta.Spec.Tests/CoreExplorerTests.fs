@@ -16,7 +16,7 @@ let private bounds model : CoreExplorer.Bounds =
       MaxTerm = int64 (number model "MaxTerm")
       MaxLog = int64 (number model "MaxLog")
       MaxInFlight = number model "MaxInFlight"
-      First = number model "First" }
+      First = number model "FirstLeader" }
 
 let private explore model fault isAsked =
     let bounds = bounds model

@@ -20,7 +20,7 @@ let private faults =
 let private explore model fault isAsked =
     let bounds =
         { MaxWrites = number model "MaxWrites"
-          HasDisaster = flag model "HasDisaster"
+          HasDisaster = flag model "HasPromotion"
           HasSite = flag model "HasSite"
           HasClient = flag model "HasClient" }
 

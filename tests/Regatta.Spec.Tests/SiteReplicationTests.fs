@@ -21,7 +21,7 @@ let private explore model fault isAsked =
           MaxRevision = number model "MaxRevision"
           MaxForks = number model "MaxForks"
           MaxEntries = number model "MaxEntries"
-          MaxOrders = number model "MaxOrders"
+          MaxOrders = number model "MaxAdoptions"
           MaxMoves = number model "MaxMoves" }
 
     Explorer.explore (initial bounds) (next bounds (defaultArg fault Nothing)) key (rules |> List.filter (fst >> isAsked))

@@ -29,7 +29,7 @@ let private explore model fault isAsked =
           MaxReleases = number model "MaxReleases"
           MaxHotfixes = number model "MaxHotfixes"
           HasRollback = flag model "HasRollback"
-          HasDisaster = flag model "HasDisaster" }
+          HasDisaster = flag model "HasPromotion" }
 
     let fault = defaultArg fault Nothing
     Explorer.explore (initial bounds) (next bounds fault) id (rules |> List.filter (fst >> isAsked))

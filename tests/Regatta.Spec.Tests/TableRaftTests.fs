@@ -26,7 +26,7 @@ let explore model fault isAsked =
           MaxTerm = number model "MaxTerm"
           MaxLog = number model "MaxLog"
           MaxWipes = number model "MaxWipes"
-          First = number model "First" }
+          First = number model "FirstLeader" }
 
     Explorer.explore [ initial bounds ] (next bounds (defaultArg fault Nothing)) key (rules |> List.filter (fst >> isAsked))
 

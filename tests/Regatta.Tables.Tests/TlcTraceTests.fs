@@ -21,7 +21,7 @@ let private run (directory: string) (events: RaftTrace.Event list) =
 
     File.WriteAllText(
         Path.Combine(directory, "trace.cfg"),
-        $"CONSTANTS\n Nodes = {{1, 2, 3}}\n MaxTerm = {data.MaxTerm}\n MaxLog = {data.MaxLog}\n MaxWipes = 0\n First = 0\n Broken = \"nothing\"\n"
+        $"CONSTANTS\n Nodes = {{1, 2, 3}}\n MaxTerm = {data.MaxTerm}\n MaxLog = {data.MaxLog}\n MaxWipes = 0\n FirstLeader = 0\n Broken = \"nothing\"\n"
         + "SPECIFICATION TraceSpec\nINVARIANTS Unfinished\nCHECK_DEADLOCK FALSE\n"
     )
 
