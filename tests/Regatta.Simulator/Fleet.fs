@@ -10,8 +10,18 @@ open Regatta.Protocol
 open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Networking
 
-/// Finds calls that end with "table not found" for the table that always exists.
-type private MissingTable(journal: Journal, node: Node) =
+/// A run of the `regatta` command.
+[<NoComparison; NoEquality>]
+type Invocation =
+    { Site: Site
+      Line: string
+      Exit: IEvent<CommandOutcome> }
+
+    member command.IsForcedPromotion = command.Line.StartsWith "site promote" && command.Line.Contains "--force" && command.Line.Contains "--yes"
+    member command.OnExit(action) = command.Exit.Add action
+
+/// Finds calls that end with "table not found" for the table that always exists, and records the revisions that sessions write.
+type private ClientInterceptor(journal: Journal, node: Node, sessionWrites: Dictionary<string * int64, Answer>) =
     inherit Interceptor()
 
     override _.AsyncUnaryCall<'request, 'reply when 'request: not struct and 'request: not null and 'reply: not struct and 'reply: not null>
@@ -25,22 +35,31 @@ type private MissingTable(journal: Journal, node: Node) =
             | :? V1.RangeRequest as range -> range.Table.ToStringUtf8()
             | _ -> ""
 
-        if table = Layout.kept then
-            call.ResponseAsync
-                .GetAwaiter()
-                .OnCompleted(fun () ->
-                    if call.GetStatus().StatusCode = StatusCode.NotFound then
-                        journal.Finds("missing table", $"{node.Name} says: {call.GetStatus().Detail}"))
+        let began = journal.History.Now
 
+        let completed () =
+            if call.GetStatus().StatusCode = StatusCode.NotFound && table = Layout.kept then
+                journal.Fail("missing table", $"{node.Name} says: {call.GetStatus().Detail}")
+            elif call.ResponseAsync.IsCompletedSuccessfully then
+                match box request, box call.ResponseAsync.Result with
+                | (:? V1.PutRequest as put), (:? V1.PutResponse as reply) when put.Key.ToStringUtf8().StartsWith "session/" ->
+                    sessionWrites[(table, began)] <- journal.Answer(node.Name, table, int64 reply.Header.Revision, float began / 1e6)
+                | _ -> ()
+
+        if table <> "" then call.ResponseAsync.GetAwaiter().OnCompleted completed
         call
 
 /// The sites of a plan, and the ways to them.
 type Fleet(world: World, plan: Plan, journal: Journal) =
     let sites = [ for site in plan.Sites -> world.AddSite(site.Name, site.Nodes, site.Upstreams.IsEmpty) ]
     let plans = readOnlyDict (List.zip sites plan.Sites)
-    let tables = Layout.tables @ [ if plan.HasReleases then Releases.Flags.table ]
+    let tables = Layout.tables @ [ if plan.Has Feature.Releases then Releases.Flags.table ]
     let etcdPorts = tables |> List.mapi (fun index table -> table, 2379 + index)
-    let commands = Event<Site * string * Task>()
+    let commands = Event<Invocation>()
+    let nodesByMachine = Dictionary(dict [ for node in sites |> Seq.collect _.Nodes -> node.Machine, node ])
+    let clockRates = if plan.Has Feature.ClockDrift then [ 0.963; 0.963; 1.0; 1.039; 1.039 ] else [ 1.0 ]
+    let sessionWrites = Dictionary<string * int64, Answer>()
+    let fullAt = Dictionary<Site, float>()
     let mutable tokens = { Admin = ""; Guests = [] }
 
     let endpoint index (node: Node) =
@@ -49,7 +68,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
         { Site = index
           Name = node.Name
           Port = Node.ApiPort
-          V1 = client.Dial(node, Node.ApiPort).Intercept(MissingTable(journal, node))
+          V1 = client.Dial(node, Node.ApiPort).Intercept(ClientInterceptor(journal, node, sessionWrites))
           Etcd = Map [ for table, port in etcdPorts -> table, client.Dial(node, port) ]
           Clock = world.Clock }
 
@@ -70,18 +89,39 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.World = world
     member _.Journal = journal
     member _.Sites = sites
+    member _.Nodes = sites |> Seq.collect _.Nodes
+    member _.Plan = plan
+    member _.Tables = tables
+    member val MinClockRate = List.min clockRates
+    member val MaxClockRate = List.max clockRates
     member _.Endpoints = endpoints
     member _.Tokens = tokens
     member _.EtcdPort(table: string) = (Map etcdPorts)[table]
     member _.PlanOf(site: Site) = plans[site]
     member _.EndpointOf(node: Node) = endpoints |> List.find (fun one -> one.Name = node.Name)
 
-    /// The sites that were forgotten, or have lost their rights.
-    member val Refused = HashSet<Site>()
+    /// By table and the start of the call.
+    member _.SessionWrites = sessionWrites
+
+    /// A node of the plan's sites has applied an entry.
+    member val Applied = world.Applied |> Event.choose (fun (struct (node, entry)) -> if plans.ContainsKey node.Site then Some(node, entry) else None)
+
+    /// A node has answered another node, of the given site.
+    member val Answered =
+        world.Network.Answered
+        |> Event.choose (fun call ->
+            (nodesByMachine.TryFind call.Client, nodesByMachine.TryFind call.Server) ||> Option.map2 (fun client server -> client.Site, server, call))
+
+    member _.SetDiskSpace(site: Site, space) =
+        fullAt[site] <- journal.Seconds
+        site.SetDiskSpace space
+
+    /// When the site's disks were last full.
+    member _.FullAt(site: Site) = if site.HasFullDisks then journal.Seconds else fullAt.GetValueOrDefault(site, -infinity)
 
     member val Faults = Liveness.NodeFaults(sites)
 
-    /// Raised with the site and the line of each command. The task ends with the command.
+    /// Raised when a command starts.
     member _.Commands = commands.Publish
 
     /// The store of the table that a node serves under a name, if it runs.
@@ -89,20 +129,19 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
         node.Tables |> Seq.tryPick (fun (struct (other, store)) -> if other = name then Some store else None)
 
     /// The same, unless it is damaged.
-    member fleet.GoodTable(node: Node, name: string) =
+    member fleet.IntactTable(node: Node, name: string) =
         fleet.Table(node, name)
         |> Option.filter (fun store -> node.DamagedTables |> Seq.forall (fun one -> one.State.Incarnation <> store.Applied.Incarnation))
 
-    /// A new table that had not begun on the disk from which the site was recovered. The site asks the operator to give it up.
-    member _.TableToGiveUp(site: Site) =
-        let isNamed (table: string) = site.Nodes[0].NotReadyReasons |> Seq.exists _.EndsWith($"--give-up-tables {table}")
-
-        site.Nodes[0].Tables
-        |> Seq.tryPick (fun (struct (name, store)) ->
-            let isNew = name = Layout.recreated || name = "scratch" || name.StartsWith "new-"
-            if isNew && store.Revision = 0L && isNamed name then Some name else None)
-
     member _.Sleep(seconds: float) = Task.Delay(TimeSpan.FromSeconds seconds, world.Clock)
+
+    /// Repeats a call that may fail, with pauses of so many seconds on average.
+    member fleet.Repeat(pause: float, stop: Threading.CancellationToken, call: unit -> Task<unit>) : Task =
+        task {
+            while not stop.IsCancellationRequested do
+                let! _ = Calls.attempt call
+                do! fleet.Sleep(2.0 * pause * world.Scheduler.Random.NextDouble())
+        }
 
     /// Returns what is still wrong when the time is up.
     member fleet.Await(seconds: float, problem: unit -> Task<'a option>) =
@@ -128,15 +167,16 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             let variables =
                 readOnlyDict [ "REGATTA_ENDPOINTS", nodes; "REGATTA_TOKEN", defaultArg token tokens.Admin; "REGATTA_TIMEOUT", "20s" ]
 
-            journal.Say $"{site.Name}$ regatta {line}"
-            let running = shell.RunAsync(line.Split ' ', variables)
-            commands.Trigger(site, line, running)
-            let! outcome = running
-            journal.Say($"{site.Name}$ regatta {line}: exit code {outcome.Code}\n{outcome.Errors}{outcome.Output}".TrimEnd())
+            journal.Log $"{site.Name}$ regatta {line}"
+            let exit = Event<CommandOutcome>()
+            commands.Trigger { Site = site; Line = line; Exit = exit.Publish }
+            let! outcome = shell.RunAsync(line.Split ' ', variables)
+            journal.Log($"{site.Name}$ regatta {line}: exit code {outcome.Code}\n{outcome.Errors}{outcome.Output}".TrimEnd())
 
             if outcome.Code = 2 && outcome.Errors.Contains "--help" then
-                journal.Finds("the run", $"`regatta {line}` is mistyped: {outcome.Errors}")
+                journal.Fail("the run", $"`regatta {line}` is mistyped: {outcome.Errors}")
 
+            exit.Trigger outcome
             return outcome
         }
 
@@ -161,17 +201,18 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Grant(site: Site) = $"access grant group:{site.Name} * follow,forward" + if plans[site].MayLead then ",promote" else ""
 
     /// Starts the leader site, gives it tables and rules, and starts the other sites.
-    member fleet.Found() =
+    member fleet.Bootstrap() =
         task {
             for site in sites do
-                if plan.UsesTls then site.UseTls()
-                if plan.HasShortChangelog then site.Options["changelog.max-count"] <- "12"
+                if plan.Has Feature.Tls then site.UseTls()
+                if plan.Has Feature.ShortChangelog then site.Options["changelog.max-count"] <- "12"
                 if not plans[site].Upstreams.IsEmpty then fleet.Configure(site, fleet.UpstreamsOf site)
+                site.Nodes |> Seq.iter (fun node -> node.Machine.ClockRate <- List.randomChoiceWith world.Scheduler.Random clockRates)
                 site.HasAddress <- plans[site].HasAddress
                 site.Options["etcd.listen"] <- String.concat "," [ for table, port in etcdPorts -> $"{port}={table}" ]
                 fleet.SetLinks(site, LinkState.Up, 0)
 
-            if plan.UsesTls && plan.Steps |> List.exists (fun (_, step, _) -> step.IsJoin) then addJoinAuthority ()
+            if plan.Has Feature.Tls && plan.Steps |> List.exists (fun (step, _) -> step.IsJoin) then addJoinAuthority ()
             do! sites.Head.StartAsync()
             let! _ = (V1Table(endpoints.Head, Layout.kept, "") :> ITableClient).Put(Layout.anchor, "")
             let! created = Tokens.create endpoints.Head
@@ -181,7 +222,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             // Most clients use the administrator's token, also at sites that cannot act as an administrator.
             let everything = "access grant admin * admin,read,write,release,hotfix,reject"
 
-            for line in (if plan.UsesTls then everything :: List.map fleet.Grant sites else []) do
+            for line in (if plan.Has Feature.Tls then everything :: List.map fleet.Grant sites else []) do
                 let! granted = fleet.Run(sites.Head, line)
                 if granted.Code <> 0 then failwith granted.Errors
 

@@ -4,147 +4,102 @@ open System
 open System.CommandLine
 open System.IO
 open System.Text.RegularExpressions
+open Microsoft.FSharp.Reflection
 
-let private summarize (run: Run.Result) =
-    printfn $"seed {run.Plan.Seed}: %.0f{run.Journal.Seconds} s, trace %016x{run.Fingerprint}"
+let private root = RootCommand "Runs sites of real nodes on one thread, in virtual time. See docs/how-to/simulator.md."
 
-    for finding in run.Journal.Findings do
-        printfn $"seed {run.Plan.Seed}: FAILED: {finding.Check}: {finding.Text}"
+let private option name (description: string) (defaultValue: 'a) =
+    let option = new CommandLine.Option<'a>(name, Description = description, DefaultValueFactory = fun _ -> defaultValue)
+    root.Options.Add option
+    fun (parsed: ParseResult) -> parsed.GetRequiredValue option
 
-let private explain (run: Run.Result) (output: string) =
-    Plan.describe run.Plan |> List.iter (printfn "  %s")
+let private seed = option "--seed" "The seed, or the first one. 0: that of the plan, or else 1." 0
+let private seeds = option "--seeds" "How many seeds to run. A single one is shrunk if it has a finding." 1
+let private fixedPlan = option "--plan" "A file with a plan, or the seed of one. The seeds then decide only the order of work." ""
+let private having = option "--having" "With --seeds: only the plans with one of these words, such as Witnesses,RestoreDisks." ""
+let private liveness = option "--liveness" "Heal only a core of nodes, keep all other faults, and check G12 and G13." false
+let private logs = option "--logs" "Print the plan, the commands, the nodes' logs and the exemptions." false
+let private trace = option "--trace" "Also print every call and every applied entry." false
+let private output = option "--output" "The directory for reports." "chaos-report/sim"
+let private until = option "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
+let private progressFile = option "--progress" "With --seeds: a file for the results. Seeds that are in it do not run again." ""
+let private failedOnly = option "--failed" "With --progress: run only the seeds that have failed." false
+let private epochs = option "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
+let private tree = option "--tree" "Instead of seeds, measure a tree of so many sites." 0
+let private limits = option "--limits" "Instead of seeds, print the words of known-limits.md that exemptions cite." false
 
-    for step in run.Journal.Steps do
-        printfn $"  %7.3f{step.From} s  {step.Note} at {step.Site}"
+let private verbosity parsed =
+    if trace parsed then Run.Trace
+    elif logs parsed then Run.Logs
+    else Run.Quiet
 
-    let page = Path.Combine(Directory.CreateDirectory(output).FullName, $"seed-{run.Plan.Seed}.html")
-    Report.write page run
-    printfn $"report: {page}\nlogs:   {Report.command run.Plan} --logs"
+let private plans parsed =
+    let draw seed = if liveness parsed then Swarm(seed).LivenessPlan() else Swarm(seed).SafetyPlan()
 
-/// Replays a seed. Unless its logs are wanted, a run that shows `until`, or has a finding, is shrunk and shown in a report.
-let private one (plan: Plan) verbosity (until: string) output =
-    let run = Run.play verbosity plan
-    summarize run
+    let shared =
+        match fixedPlan parsed with
+        | "" -> None
+        | number when Seq.forall Char.IsDigit number -> Some(draw (int number))
+        | path -> Some(PlanFile.read path)
 
-    match until :: List.map _.Check run.Journal.Findings |> List.tryFind (fun name -> Run.shows name run) with
-    | Some name when verbosity = Run.Quiet ->
-        let shrunk = Run.shrink name run
+    let first = if seed parsed <> 0 then seed parsed else shared |> Option.fold (fun _ plan -> plan.Seed) 1
+    let wanted = Regex $@"\b({(having parsed).Replace(',', '|')})\b"
+
+    [ for seed in first .. first + seeds parsed - 1 -> { Option.defaultWith (fun () -> draw seed) shared with Seed = seed } ]
+    |> List.filter (fun plan -> having parsed = "" || PlanFile.lines plan |> List.exists wanted.IsMatch)
+
+/// Unless its logs are wanted, a run that shows `--until`, or has a finding, is shrunk and shown in a report.
+let private runOne parsed (plan: Plan) =
+    let run = Run.play (verbosity parsed) plan
+    let findings = (Batch.summarize run).Findings
+
+    match until parsed :: List.map _.Check findings |> List.tryFind (fun name -> Run.shows name run) with
+    | Some name when verbosity parsed = Run.Quiet ->
+        let shrunk, stem = Run.shrink name run, Path.Combine(Directory.CreateDirectory(output parsed).FullName, $"seed-{plan.Seed}")
+        let command = $"tests/run sim --plan {stem}.plan"
         printfn $"shrunk from {plan.Steps.Length} steps to {shrunk.Plan.Steps.Length}:"
-        summarize shrunk
-        explain shrunk output
-    | _ -> Plan.describe plan |> List.iter (printfn "  %s")
+        PlanFile.lines shrunk.Plan |> List.iter (printfn "  %s")
+        Batch.summarize shrunk |> ignore
+        File.WriteAllLines($"{stem}.plan", PlanFile.lines shrunk.Plan)
+        Report.write $"{stem}.html" command shrunk
+        printfn $"report: {stem}.html\nlogs:   {command} --logs"
+    | _ -> ()
 
-    run.Journal.Findings.IsEmpty
+    findings.IsEmpty
 
-/// States that make the checks mean something. A run of at least `enoughSeeds` fails if it never reaches one of them.
-let private rareStates =
-    [ "planned epoch"
-      "forced epoch"
-      "rival epochs"
-      "write at a replaced leader site"
-      "recovered"
-      "rolled back"
-      "snapshot"
-      "joined"
-      "join refused"
-      "rehearsed"
-      "Candidacy.LogReserved"
-      "LeaseRenewal.LogLost"
-      "PromotionCatchUp.LogCatchingUp"
-      "TableEraser.LogErased"
-      "TableReconciler.LogQuarantined"
-      "TablesStart.LogNoMajority"
-      "UpstreamSelector.LogCycle"
-      "UpstreamSelector.LogMoved" ]
+let private runMany parsed (plans: Plan list) =
+    let progress, events = Batch.Progress(Some(progressFile parsed) |> Option.filter ((<>) "")), ResizeArray<string>()
 
-let private rareLivenessStates =
-    [ "broken node"; "site outside the core"; "site is cut off"; "path through a relay"; "planned epoch"; "snapshot" ]
+    let isDue (plan: Plan) =
+        match progress.Find plan.Seed with
+        | Some earlier -> failedOnly parsed && not earlier.Findings.IsEmpty
+        | None -> not (failedOnly parsed)
 
-let private enoughSeeds = 1000
+    let play plan =
+        let run = Run.play (verbosity parsed) plan
+        progress.Add(Batch.summarize run)
+        if epochs parsed <> "" then events.AddRange run.Journal.Epochs
+        run
 
-let private many (plans: Plan seq) verbosity (until: string) (epochsFile: string) =
-    let states, epochs = ResizeArray<string>(), ResizeArray<string>()
-    let hasFound = ref false
-    let mutable played = 0
-    let mutable seconds = 0.0
+    plans |> Seq.filter isDue |> Seq.map play |> Seq.tryFind (Run.shows (until parsed)) |> ignore
+    if epochs parsed <> "" then EpochTrace.Write(epochs parsed, events)
+    Batch.report plans progress
 
-    for plan in plans |> Seq.takeWhile (fun _ -> not hasFound.Value) do
-        let run = Run.play verbosity plan
-        summarize run
-        hasFound.Value <- Run.shows until run
-        played <- played + 1
-        seconds <- seconds + run.Journal.Seconds
-        states.AddRange(Seq.append run.Journal.Reached [ if not run.Journal.Findings.IsEmpty then "FAILED" ])
-        epochs.AddRange run.Journal.Epochs
+let private execute parsed =
+    if limits parsed then
+        for case in FSharpType.GetUnionCases typeof<KnownLimit> do
+            printfn $"{(unbox<KnownLimit> (FSharpValue.MakeUnion(case, [||]))).Quote}"
 
-    if epochsFile <> "" then EpochTrace.Write(epochsFile, epochs)
-    let counts = Map(Seq.countBy id states)
-    let expected = if plans |> Seq.forall _.ChecksLiveness then rareLivenessStates else rareStates
-    let unreached = expected |> List.filter (fun state -> played >= enoughSeeds && not (counts.ContainsKey state))
-    let failed = defaultArg (counts.TryFind "FAILED") 0
-    counts |> Map.iter (fun state count -> printfn $"%6d{count} {state}")
-    unreached |> List.iter (printfn "FAILED: no seed has reached: %s")
-    printfn $"%.0f{seconds} virtual seconds, %.0f{seconds / Environment.CpuUsage.TotalTime.TotalSeconds} times real time"
-    printfn $"{played - failed} passed, {failed} failed"
-    failed = 0 && unreached.IsEmpty
+        true
+    elif tree parsed > 0 then
+        Scale.run (tree parsed)
+        true
+    elif seeds parsed > 1 then
+        runMany parsed (plans parsed)
+    else
+        List.forall (runOne parsed) (plans parsed)
 
 [<EntryPoint>]
 let main arguments =
-    let root = RootCommand "Runs sites of real nodes on one thread, in virtual time. See docs/how-to/simulator.md."
-
-    let add name (description: string) (byDefault: 'a) =
-        let option = new CommandLine.Option<'a>(name, Description = description, DefaultValueFactory = fun _ -> byDefault)
-        root.Options.Add option
-        fun (parsed: ParseResult) -> parsed.GetRequiredValue option
-
-    let seed = add "--seed" "The seed, or the first one." 1
-    let seeds = add "--seeds" "How many seeds to run. A single one is shrunk if it has a finding." 1
-    let samePlan = add "--plan" "Take the sites and steps of this seed. The seeds then decide only the order of work." 0
-    let steps = add "--steps" "Only these steps of the seed, such as 2,5." ""
-
-    let having =
-        add "--having" "With --seeds: skip the plans that have none of these steps or faults, such as RollBack,HungDisk." ""
-
-    let liveness = add "--liveness" "Heal only a core of nodes, keep all other faults, and check G12 and G13." false
-    let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
-    let trace = add "--trace" "Also print every call and every applied entry." false
-    let output = add "--output" "The directory for reports." "chaos-report/sim"
-
-    let until =
-        add "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
-
-    let epochs = add "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
-    let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
-
-    root.SetAction(fun (parsed: ParseResult) ->
-        let planOf seed =
-            { Plan.ofSeed (liveness parsed) (if samePlan parsed = 0 then seed else samePlan parsed) with
-                Seed = seed }
-
-        let plan = planOf (seed parsed)
-        let isChosen (number: int, _, _) = steps parsed = "" || Array.contains (string number) ((steps parsed).Split ',')
-
-        let isWanted (plan: Plan) =
-            let kinds = (having parsed).Split ','
-
-            having parsed = ""
-            || plan.Steps
-               |> List.exists (fun (_, step, _) -> kinds |> Array.exists (fun kind -> Regex.IsMatch($"%0A{step}", $@"\b{kind}\b")))
-
-        let verbosity =
-            if trace parsed then Run.Trace
-            elif logs parsed then Run.Logs
-            else Run.Quiet
-
-        let passes =
-            if tree parsed > 0 then
-                Scale.run (tree parsed)
-                true
-            elif seeds parsed > 1 then
-                many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf) |> Seq.filter isWanted) verbosity (until parsed) (epochs parsed)
-            else
-                one { plan with Steps = List.filter isChosen plan.Steps } verbosity (until parsed) (output parsed)
-
-        if passes then 0 else 1)
-
+    root.SetAction(fun (parsed: ParseResult) -> if execute parsed then 0 else 1)
     root.Parse(arguments).Invoke()

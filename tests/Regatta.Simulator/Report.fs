@@ -5,14 +5,7 @@ open System
 open Regatta.Chaos.Operators
 open Regatta.Chaos.Report
 
-/// The command that repeats a run.
-let command (plan: Plan) =
-    let numbers = if plan.Steps.IsEmpty then "0" else String.concat "," [ for number, _, _ in plan.Steps -> string number ]
-    let other = if plan.Number = plan.Seed then "" else $" --plan {plan.Number}"
-    let mode = if plan.ChecksLiveness then " --liveness" else ""
-
-    $"tests/run sim --seed {plan.Seed}{other}{mode}"
-    + if plan.Steps = (Plan.ofSeed plan.ChecksLiveness plan.Number).Steps then "" else $" --steps {numbers}"
+let private kindOf (record: StepRecord) = $"%0A{record.Step}".Split(' ')[0]
 
 let private callOf (entry: Entry) : Call option =
     match entry.Event with
@@ -43,8 +36,8 @@ let private rates (calls: Call list) : Second list =
             P99 = List.last times
             Max = List.last times } ]
 
-/// Writes the page of a run.
-let write (path: string) (run: Run.Result) =
+/// Writes the page of a run, with the command that repeats it.
+let write (path: string) (command: string) (run: Run.Result) =
     let journal = run.Journal
     let calls = List.choose callOf journal.History.Entries
 
@@ -52,10 +45,10 @@ let write (path: string) (run: Run.Result) =
         path
         { Verdict = if journal.Findings.IsEmpty then Passed else Failed
           Why = journal.Findings |> List.truncate 1 |> List.map _.Text |> String.concat ""
-          Command = command run.Plan
+          Command = command
           Seed = run.Plan.Seed
           Commit = Diagnostics.FileVersionInfo.GetVersionInfo(typeof<Plan>.Assembly.Location).ProductVersion |> string
-          Machine = "simulated; " + String.concat "; " (Plan.describe run.Plan)
+          Machine = $"simulated, with %0A{run.Plan.Features}"
           Started = Regatta.Testing.Simulation.Scheduling.Machine.Start
           Length = journal.Seconds
           Sites = run.Plan.Sites |> List.map _.Nodes
@@ -64,12 +57,12 @@ let write (path: string) (run: Run.Result) =
           Checks = [ for one in journal.Findings -> { Name = one.Check; Verdict = Failed; Looked = "the whole run"; Found = [ one.Text ] } ]
           Faults =
             [ for step in journal.Steps ->
-                  { Kind = step.Kind
+                  { Kind = kindOf step
                     Target = step.Site
                     From = step.From
                     Until = step.Until
-                    Note = step.Note } ]
-          FaultCounts = [ for kind, times in journal.Steps |> Seq.countBy _.Kind -> { Kind = kind; Times = times; What = "" } ]
+                    Note = $"%0A{step.Step}" } ]
+          FaultCounts = [ for kind, times in journal.Steps |> Seq.countBy kindOf -> { Kind = kind; Times = times; What = "" } ]
           Nodes = []
           Rates = rates calls
           Calls = calls

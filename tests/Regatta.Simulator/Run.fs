@@ -19,61 +19,71 @@ type Result = { Plan: Plan; Journal: Journal; Fingerprint: uint64 }
 let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
     task {
         let fleet = Fleet(world, plan, journal)
-        let oracle = Oracle fleet
-        let team = if plan.HasReleases then Some(Releases.Team(fleet, oracle)) else None
-        let witnesses = Witnesses(fleet, oracle)
-        let lostWrites = LostWrites(fleet, oracle)
-        let operator = Operator(fleet, oracle, witnesses, lostWrites, team)
-        let routes = Routes(fleet, oracle)
-        EpochTrace(fleet, oracle) |> ignore
-        do! fleet.Found()
+        let lineage = Lineage fleet
+        let oracle = Oracle(fleet, lineage)
+        let team = if plan.Has Feature.Releases then Some(Releases.Team(fleet, oracle)) else None
+        let forks, votes, lostWrites = Forks(fleet, oracle), Votes(fleet, oracle), LostWrites(fleet, oracle)
+        let routes, models = Routes(fleet, oracle), ModelClients(fleet, lineage)
+        let shell name line = fleet.Run(fleet.Sites |> List.find (fun site -> site.Name = name), line)
+        let operator = Operator(fleet.Sites |> List.map _.Name, shell, (fun () -> journal.Seconds), world.Scheduler.Random)
+        let nemesis = Nemesis(fleet, oracle, operator, lostWrites, team)
+        let agrees = ref true
+
+        let settle () =
+            task {
+                let! hasSettled = Convergence.settle fleet oracle nemesis operator
+                agrees.Value <- hasSettled
+            }
+
+        ignore (Leadership(fleet, oracle), EpochTrace(fleet, oracle))
+        Replicas.monitor fleet oracle
+        operator.Followed.Add(Convergence.checkAdvice fleet oracle)
+        do! fleet.Bootstrap()
         if team.IsSome then do! team.Value.Begin()
-        let! isFounded = Convergence.settle fleet oracle operator
-        if plan.HasWitnesses then do! witnesses.Begin()
-        if plan.BeginsIdle then do! routes.Idle()
+        do! settle ()
+        if plan.Has Feature.IdleStart then do! routes.Idle()
 
-        let slowdown = if plan.HasReleases || plan.ChecksLiveness then 40 else 8
-
-        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.HasWitnesses)
-
-        let timed = TimedClients fleet
-        let probes = if plan.ChecksLiveness then Some(Liveness.Probes fleet) else None
+        use stop = new Threading.CancellationTokenSource()
+        let slowdown = if team.IsSome || plan.Has Feature.Liveness then 40 else 8
+        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.Has Feature.Witnesses)
+        let clients = Task.WhenAll(models.Start stop.Token, fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease fleet lineage stop.Token))
+        let probes = if plan.Has Feature.Liveness then Some(Liveness.Probes(fleet, oracle)) else None
         if probes.IsSome then do! fleet.Sleep 1.0
-        let mutable agrees = isFounded
 
-        for number, step, pause in plan.Steps do
-            if agrees && step = Settle then
-                let! settled = Convergence.settle fleet oracle operator
-                agrees <- settled
-            elif agrees then
-                do! operator.Perform(number, step)
-                do! fleet.Sleep(float pause / 1000.0)
+        for step, pause in plan.Steps |> Seq.takeWhile (fun _ -> agrees.Value) do
+            do! if step = Settle then settle () :> Task else nemesis.Perform step
+            do! fleet.Sleep(float pause / 1000.0)
 
-        if agrees then
-            if probes.IsSome then do! Liveness.Phase.run fleet oracle plan probes.Value
-            let! settled = Convergence.settle fleet oracle operator
-            agrees <- settled
+        if agrees.Value && probes.IsSome then do! Liveness.Phase.run fleet oracle probes.Value
+        if agrees.Value then do! settle ()
 
-        do! Task.WhenAll(applications.StopWork(), timed.Stop())
-        if agrees then do! Convergence.conclude fleet oracle lostWrites applications.Caches
-        if agrees && team.IsSome then do! team.Value.Conclude()
-        timed.Check operator.MayLoseWrites
-        witnesses.Check()
+        if agrees.Value && world.Scheduler.Random.Next 8 = 0 then
+            do! Convergence.repeatRecovery fleet oracle nemesis
+            do! settle ()
 
-        for check, found in HistoryChecks.findings journal.History.Entries do
-            journal.Finds(check, found.Head)
+        // The clients also get answers after the last incident.
+        do! fleet.Sleep 1.0
+        do! Task.WhenAll(applications.StopWork(), stop.CancelAsync(), clients)
+        if agrees.Value then do! Convergence.conclude fleet oracle nemesis.Revocations applications.Caches
+        if agrees.Value && team.IsSome then do! team.Value.Conclude()
+        forks.GrantExemptions()
+        lostWrites.GrantExemptions()
+        journal.RunDeferred()
+        if agrees.Value then lostWrites.Check(Answers.writes fleet models)
+        Answers.check fleet oracle votes models
     }
 
 let play (verbosity: Verbosity) (plan: Plan) =
     let world = World plan.Seed
     let journal = Journal(world, verbosity <> Quiet)
+    if verbosity <> Quiet then PlanFile.lines plan |> List.iter (printfn "%s")
     if verbosity = Trace then world.Scheduler.Tracer <- Action<string> Console.WriteLine
 
     try
         world.Run((fun () -> scenario world plan journal), TimeSpan.FromMinutes 30.0)
     with e ->
-        journal.Say(string e)
-        journal.Finds("the run", $"{e.GetType().Name}: {e.Message}")
+        journal.Log(string e)
+        journal.Fail("the run", $"{e.GetType().Name}: {e.Message}")
 
     { Plan = plan; Journal = journal; Fingerprint = world.Scheduler.Fingerprint }
 

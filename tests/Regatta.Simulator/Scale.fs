@@ -10,7 +10,7 @@ open Regatta.Testing.Simulation
 let private fanOut = 10
 
 /// A node admits 50 streams a second. The delays of the links move a few into the next second.
-let private mostResumed = 75
+let private maxResumed = 75
 
 /// Kills all relays at once while writes go on. The other sites must catch up from the leader site, a few at a time.
 let private failRelays (world: World) (sites: Site array) (put: string -> Task<int64>) : Task =
@@ -40,7 +40,7 @@ let private failRelays (world: World) (sites: Site array) (put: string -> Task<i
         let resumed, calls, bytes = List.unzip3 (List.ofSeq samples)
         printfn $"{relays.Length} relays fail, and {edges.Length} sites catch up with 64 KiB in {samples.Count - 1} s"
         printfn $"the leader site's peaks per second: {peak resumed} sites, {peak calls} calls, {peak bytes >>> 10} KiB"
-        if peak resumed > mostResumed then failwith "too many sites catch up at once"
+        if peak resumed > maxResumed then failwith "too many sites catch up at once"
     }
 
 let private scenario (world: World) (count: int) (seconds: int) : Task =

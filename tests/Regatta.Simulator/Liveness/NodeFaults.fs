@@ -34,8 +34,8 @@ type NodeFault =
     | Dead
     | NoPower
 
-    static member Draw(draw: Random) =
-        let oneOf choices = List.randomChoiceWith draw choices
+    static member Draw(random: Random) =
+        let oneOf choices = List.randomChoiceWith random choices
         let direction = oneOf [ Inbound; Outbound; BothWays ]
 
         oneOf

@@ -11,15 +11,15 @@ open Regatta.Protocol
 open Regatta.Simulator
 open Regatta.Testing.Simulation
 
-/// One call of a probe, in virtual seconds.
-type Attempt = { Began: float; Problem: string option }
+/// One call of a probe. Its answer has the revision that the leader site had at its start.
+type Attempt = { Answer: Answer; Problem: string option }
 
 /// Clients that keep calling, and record what they get: plain gRPC at each node, and our .NET client with all endpoints of each site.
-type Probes(fleet: Fleet) =
+type Probes(fleet: Fleet, oracle: Oracle) =
     /// In seconds. A read is current if it has all writes that were acknowledged so long before it.
     static let maxLag = 5.0
 
-    let journal, draw = fleet.Journal, fleet.World.Scheduler.Random
+    let journal, random = fleet.Journal, fleet.World.Scheduler.Random
     let table, key = Calls.bytes Layout.kept, Calls.bytes "probe"
     let stop = new CancellationTokenSource()
     let acknowledged = List<float * uint64> [ -infinity, 0UL ]
@@ -28,14 +28,16 @@ type Probes(fleet: Fleet) =
         let _, due = acknowledged |> Seq.findBack (fun (time, _) -> time < began - maxLag)
         if revision < due then Some $"it has revision {revision}, not {due}" else None
 
+    let leaderRevision () = (Seq.last (oracle.Lineage.SegmentsOf Layout.kept)).Last.Revision
+
     /// Repeats a call that returns a revision.
     let repeat (pause: float) (call: unit -> Task<uint64>) =
         let attempts = List<Attempt>()
 
         task {
             while not stop.IsCancellationRequested do
-                let began = journal.Seconds
-                let record problem = attempts.Add { Began = began; Problem = problem }
+                let began, due = journal.Seconds, leaderRevision ()
+                let record problem = attempts.Add { Answer = journal.Answer("a probe", Layout.kept, due, began); Problem = problem }
 
                 try
                     let! revision = call ()
@@ -44,7 +46,7 @@ type Probes(fleet: Fleet) =
                 | :? RpcException as e -> record (Some $"{e.StatusCode}: {e.Status.Detail}")
                 | e -> record (Some e.Message)
 
-                do! fleet.Sleep(pause * (0.5 + draw.NextDouble()))
+                do! fleet.Sleep(pause * (0.5 + random.NextDouble()))
         }
         |> ignore
 
@@ -96,7 +98,7 @@ type Probes(fleet: Fleet) =
     /// Each has its own client, so that none profits from the failover of another.
     let ofSite (site: Site) =
         let connect name =
-            let nodes = [| for node in Seq.randomShuffleWith draw site.Nodes -> Endpoint(node.Machine.Address, Node.ApiPort) |]
+            let nodes = [| for node in Seq.randomShuffleWith random site.Nodes -> Endpoint(node.Machine.Address, Node.ApiPort) |]
             site.NewClient($"%s{name} at {site.Name}").Connect(ClientOptions(Endpoints = nodes, Token = fleet.Tokens.Admin)).Kv
 
         let reads consistency (kv: KeyValueCalls) = reader consistency (fun request -> kv.RangeAsync(request, stop.Token))
@@ -107,7 +109,7 @@ type Probes(fleet: Fleet) =
           "G12 client global reads", reads V1.Consistency.Global (connect "global reader")
           "G12 client watches", watcher (connect "watcher") ]
 
-    let nodes = readOnlyDict [ for node in Seq.collect (fun (site: Site) -> site.Nodes) fleet.Sites -> node, ofNode node ]
+    let nodes = readOnlyDict [ for node in fleet.Nodes -> node, ofNode node ]
     let sites = readOnlyDict [ for site in fleet.Sites -> site, ofSite site ]
 
     member _.Writes(node: Node) = nodes[node].Writes
@@ -115,5 +117,8 @@ type Probes(fleet: Fleet) =
 
     /// By the name of their check.
     member _.Clients(site: Site) = sites[site]
+
+    /// What a node says about its health now.
+    member _.HealthOf(node: Node) = journal.Answer(node.Name, Layout.kept, leaderRevision (), journal.Seconds)
 
     member _.Stop() = stop.CancelAsync()

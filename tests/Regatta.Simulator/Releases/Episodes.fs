@@ -80,13 +80,13 @@ type Move =
     | ReturnLeader
 
 /// Draws what a team does. Single random commands would mostly be refused, so they come in episodes around a release.
-type Episodes(draw: Random, sites: string list) =
-    let oneOf (choices: 'a list) = List.randomChoiceWith draw choices
-    let oneIn count = draw.Next count = 0
+type Episodes(random: Random, sites: string list) =
+    let oneOf (choices: 'a list) = List.randomChoiceWith random choices
+    let oneIn count = random.Next count = 0
 
     /// The sites of each ring but the last.
     let drawRings () =
-        let first, rest = List.randomShuffleWith draw sites |> List.splitAt (oneOf [ 1; 2; 2 ])
+        let first, rest = List.randomShuffleWith random sites |> List.splitAt (oneOf [ 1; 2; 2 ])
         [ "canary", first; if oneIn 3 then "early", [ rest.Head[..1] + "*" ] ]
 
     let rings = drawRings ()
@@ -116,7 +116,7 @@ type Episodes(draw: Random, sites: string list) =
           Key = key
           UsesEtcd = not style.IsAnswers && oneIn 2
           Style = style
-          Reaction = oneOf (if style.IsAnswers then [ Rejects; RejectsOlder ] else [ Copes; Crashes 0; Crashes(draw.Next 1500) ])
+          Reaction = oneOf (if style.IsAnswers then [ Rejects; RejectsOlder ] else [ Copes; Crashes 0; Crashes(random.Next 1500) ])
           Restart = oneOf [ None; Some 1; Some 6 ] }
 
     let services =
@@ -130,7 +130,7 @@ type Episodes(draw: Random, sites: string list) =
     let abort, promote = Command "abort --release $latest", Colleague "promote"
 
     let anyStep () =
-        match draw.Next 12 with
+        match random.Next 12 with
         | 0 -> anyChange ()
         | 1 -> hotfix ()
         | 2 -> Command $"hotfix {oneOf Flags.keys} --lift"
@@ -141,11 +141,11 @@ type Episodes(draw: Random, sites: string list) =
         | _ -> oneOf [ Command; Colleague ] (oneOf [ "approve"; "promote"; "pause"; "pause"; "resume"; "resume"; "abort" ])
 
     let briskly steps = [ for step in steps -> AtLeader step, 300 ]
-    let anySteps most = [ for _ in 1 .. draw.Next(most + 1) -> Anywhere(anyStep ()), draw.Next(oneOf [ 5; 500; 3000 ]) ]
+    let anySteps maxCount = [ for _ in 1 .. random.Next(maxCount + 1) -> Anywhere(anyStep ()), random.Next(oneOf [ 5; 500; 3000 ]) ]
     let toItsEnd = briskly [ Await; Colleague "approve"; Await ]
 
     let episode () =
-        match draw.Next 12 with
+        match random.Next 12 with
         | 0 -> (Anywhere(good ()), 1500) :: anySteps 4 @ briskly [ Colleague "resume" ] @ toItsEnd
         | 1 -> briskly [ anyChange () ] @ toItsEnd @ anySteps 6
         | 2
@@ -162,7 +162,7 @@ type Episodes(draw: Random, sites: string list) =
             // Steps overtake each other.
             let stall = Stall(oneOf [ Flags.table; anyRing () ], oneOf [ GroupStall.CommitsLate; GroupStall.FollowersLag ], 5)
 
-            briskly (List.randomShuffleWith draw [ stall; good () ] @ [ promote; oneOf [ abort; hotfix () ] ])
+            briskly (List.randomShuffleWith random [ stall; good () ] @ [ promote; oneOf [ abort; hotfix () ] ])
             @ [ AtLeader abort, 5000 ]
         | 8 ->
             // A site is promoted that has a step in only some of its tables.
@@ -175,14 +175,14 @@ type Episodes(draw: Random, sites: string list) =
             let change = Ship([ Flags.pay, Large ], "--override-guards")
             [ KillStandby, 1000 ] @ briskly [ change; promote ] @ [ AtLeader abort, 1500; ReturnStandby, 2000 ]
         | _ ->
-            [ Anywhere(oneOf [ Command "remove --yes"; Command "remove --yes --discard-draft"; Init(mistaken ()) ]), draw.Next 3000
-              Anywhere(Init(plan (oneOf [ rings; drawRings () ]))), draw.Next 3000 ]
+            [ Anywhere(oneOf [ Command "remove --yes"; Command "remove --yes --discard-draft"; Init(mistaken ()) ]), random.Next 3000
+              Anywhere(Init(plan (oneOf [ rings; drawRings () ]))), random.Next 3000 ]
 
     /// Each with the milliseconds until the next one.
     member _.Draw() =
         [ for service in services do
               AtLeader(Scale(service, if service.Key = Flags.web then oneOf [ 1; 5 ] else 1)), 0
           AtLeader(Init(plan rings)), oneOf [ 500; 6000; 6000 ]
-          for _ in 1 .. draw.Next(3, 7) do
+          for _ in 1 .. random.Next(3, 6) do
               yield! episode ()
               if not (oneIn 4) then AtLeader abort, 1000 ]

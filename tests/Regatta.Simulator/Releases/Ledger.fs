@@ -28,6 +28,13 @@ type TableVersion =
         Served: Dictionary<string, float>
     }
 
+    member version.AsAnswer: Answer =
+        { Table = (if version.Ring = "" then Flags.table else $"{Flags.table}@{version.Ring}")
+          Revision = version.Position.Revision
+          Began = version.At
+          Ended = version.At
+          Source = "the leader site" }
+
     member version.Holds release = version.Held |> Option.exists (fun held -> held.Release.Id = release)
 
     /// Whether it records the abort of the release that another version of its ring holds.
@@ -133,7 +140,7 @@ type Ledger(fleet: Fleet) =
                     [ for event in after.Log do
                           if event.Sequence > (Seq.last before.Log).Sequence then event ]
 
-                events |> List.iter (fun event -> fleet.Journal.Reaches $"release {event.Kind}")
+                events |> List.iter (fun event -> fleet.Journal.Reach $"release {event.Kind}")
                 transitions.Add { Before = before; After = after; Events = events; Version = version }
                 decided.Trigger(Seq.last transitions)
 
@@ -150,7 +157,7 @@ type Ledger(fleet: Fleet) =
 
             if versions[revision].Served.TryAdd(site.Name, fleet.Journal.Seconds) then served.Trigger(site, versions[revision])
 
-    do fleet.World.Applied.Add(fun (struct (node, entry)) -> applied node.Site entry)
+    do fleet.Applied.Add(fun (node, entry) -> applied node.Site entry)
 
     /// A new version, with the one before it.
     member _.Written = written.Publish
@@ -175,6 +182,13 @@ type Ledger(fleet: Fleet) =
         own[defaultArg last 0 ..]
         |> List.filter (fun one -> one.IsRolledBack || one.State = V1Ext.Release.Types.State.Aborted)
         |> List.map (fun one -> starts[one.Id])
+
+    /// Exempts the revisions of a table from one version to another.
+    member _.Exempt(limit: KnownLimit, first: TableVersion, last: TableVersion) =
+        let revisions = min first.Position.Revision last.Position.Revision, last.Position.Revision
+        fleet.Journal.Exemptions.Grant(limit, last.AsAnswer.Table, revisions, (first.At, last.At))
+
+    member _.IsExempt(limit: KnownLimit, version: TableVersion) = fleet.Journal.Exemptions.Covers([ limit ], version.AsAnswer)
 
     /// When a ring first had a release.
     member _.Arrival(ring: string, release: int64) =

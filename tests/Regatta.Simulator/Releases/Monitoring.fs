@@ -54,7 +54,7 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
             HMACSHA256.HashData(secret, Encoding.UTF8.GetBytes(String.concat "." [ header "id"; header "timestamp"; body ]))
 
         if header "signature" <> "v1," + Convert.ToBase64String signature then
-            journal.Finds("webhook", $"{body} has a wrong signature")
+            journal.Fail("webhook", $"{body} has a wrong signature")
 
         let event = JsonElement.Parse body
         let time = event.GetProperty("timestamp").GetDateTimeOffset().ToUnixTimeMilliseconds()
@@ -82,7 +82,7 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
                 let isDone = before.Webhook.Done < event.Sequence && event.Sequence <= after.Webhook.Done
 
                 if isDone && not (delivered.Contains((event.Sequence, event.TimeMs))) then
-                    journal.Finds("webhook", $"{event} was skipped")
+                    journal.Fail("webhook", $"{event} was skipped")
 
     do
         File.WriteAllText(Path.Combine(world.Files, Flags.table), "whsec_" + Convert.ToBase64String secret)

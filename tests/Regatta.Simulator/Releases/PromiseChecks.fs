@@ -14,7 +14,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let start = ledger.StartOf release
     let limits = if isNull plan.Thresholds then V1Ext.ReleaseThresholds() else plan.Thresholds
     let index = plan.Rings |> Seq.findIndex (fun ring -> ring.Name = decision.Ring)
-    let ring, bake = decision.Ring, float plan.Rings[index].BakeMs / 1000.0
+    let ring, bake = decision.Ring, float plan.Rings[index].BakeMs / 1000.0 / fleet.MaxClockRate
     let arrival = defaultArg (ledger.Arrival(ring, release)) now
     let planned = (ledger.Find decision.Planned).Value.At
     let reached = [ for one in Seq.take (index + 1) plan.Rings -> one.Name ]
@@ -42,21 +42,17 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
 
     /// No fault can have hidden or delayed evidence. Sites may have been lost well before the release.
     let isCalmSince (start: Start) =
-        let isHarmless (other: Performed) =
-            match other.Kind with
-            | "Team" when not (other.Note.Contains "Stall") -> true
-            | "Limit"
-            | "Retire"
-            | "Distrust"
-            | "Skew"
-            | "RollBack" -> false
-            | "Lose" when other.Until = infinity -> other.From < start.First.At - silence
+        let isHarmless (other: StepRecord) =
+            match other.Step with
+            | Team(_, teamStep) when not teamStep.IsStall -> true
+            | When _ -> true
+            | Lose _ when other.Until = infinity -> other.From < start.First.At - silence
             | _ -> other.Until < start.First.At - silence
 
         journal.Steps.TrueForAll isHarmless && fleet.Sites |> List.forall (fun site -> fleet.PlanOf(site).Distance < 100)
 
     let isCalm = isCalmSince start
-    let wrong check (reason: string) = journal.Finds(check, $"release {release} passes {ring}, although {reason}")
+    let wrong check (reason: string) = journal.Fail(check, $"release {release} passes {ring}, although {reason}")
 
     let checkProof () =
         let gives (version: TableVersion) = version.Decision |> Option.exists (fun one -> one.Release = release && one.Ring = ring)
@@ -130,16 +126,21 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         let isSameHistory (version: TableVersion) =
             version.Ring <> "" || version.At < start.First.At || version.Position.Break = start.First.Position.Break
 
-        if Seq.forall isSameHistory ledger.Versions then List.iter checkRejections reached
-        if isCalm then List.iter checkFailures reached
+        if not (Seq.forall isSameHistory ledger.Versions) then ledger.Exempt(AsynchronousReplication, start.First, step.Version)
+        if not isCalm then ledger.Exempt(MissedEvidence, start.First, step.Version)
+        let hasAllEvidence = not (ledger.IsExempt(MissedEvidence, step.Version))
+        if not (ledger.IsExempt(AsynchronousReplication, step.Version)) then List.iter checkRejections reached
+        if hasAllEvidence then List.iter checkFailures reached
 
         if decision.Phase = V1Ext.ReleasePhase.Baking && List.contains ring proving then
             if now - arrival < bake then wrong "proof" $"it has baked for only %.1f{now - arrival} s"
             checkProof ()
-            if isCalm && not (limits.HasMinReaders || hasEvent EventKind.Resumed) then checkReaders ()
+            if hasAllEvidence && not (limits.HasMinReaders || hasEvent EventKind.Resumed) then checkReaders ()
 
             if index = 0 && not limits.HasMinReaders then
-                ledger.Failures decision |> List.filter isCalmSince |> List.iter checkEarlierVictims
+                for failed in List.rev (ledger.Failures decision) do
+                    if not (isCalmSince failed) then ledger.Exempt(MissedEvidence, failed.First, step.Version)
+                    if not (ledger.IsExempt(MissedEvidence, step.Version)) then checkEarlierVictims failed
 
     /// Regatta has aborted the release, or reports it as stuck.
     member _.Stopped(event: V1Ext.ReleaseEvent) =
@@ -157,22 +158,20 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             && decision.Kept.Suspects.Count = 0
             && List.forall isFlawless reached
         then
-            journal.Finds("good release", $"nothing is wrong with release {release}, but it is {event.Kind}: {event.Message}")
+            journal.Fail("good release", $"nothing is wrong with release {release}, but it is {event.Kind}: {event.Message}")
 
 module PromiseChecks =
     let private started (journal: Journal) (ledger: Ledger) (before: Peer.Decision) (start: Start) =
         let violates (_, value: string option) = value |> Option.exists _.Contains("malformed")
 
         if not (isNull before.Plan.Guards) && start.Release.Overridden.Count = 0 && List.exists violates start.Changes then
-            journal.Finds("guards", $"release {start.Release.Id} does not match the schema")
+            journal.Fail("guards", $"release {start.Release.Id} does not match the schema")
 
-        for failed in ledger.Failures before do
-            if
-                failed.Changes = start.Changes
-                && failed.First.Position.Break = start.First.Position.Break
-                && not start.Release.IsInsisted
-            then
-                journal.Finds("repeated failure", $"release {start.Release.Id} repeats {failed.Release.Id}, and nobody has insisted")
+        for failed in List.rev (ledger.Failures before) |> List.filter (fun failed -> failed.Changes = start.Changes) do
+            if failed.First.Position.Break <> start.First.Position.Break then ledger.Exempt(AsynchronousReplication, start.First, start.First)
+
+            if not (start.Release.IsInsisted || ledger.IsExempt(AsynchronousReplication, start.First)) then
+                journal.Fail("repeated failure", $"release {start.Release.Id} repeats {failed.Release.Id}, and nobody has insisted")
 
     let check (fleet: Fleet) (ledger: Ledger) (readers: Readers) (monitoring: Monitoring) (step: Transition) =
         let trial () = Trial(fleet, ledger, readers, monitoring, step)
@@ -180,7 +179,7 @@ module PromiseChecks =
         for event in step.Events do
             match event.Kind with
             | EventKind.Aborted when event.RollbackTo > 0L && not event.HasAuthor ->
-                fleet.Journal.Finds("rollback", $"evidence has undone rollback {event.Release}: {event.Message}")
+                fleet.Journal.Fail("rollback", $"evidence has undone rollback {event.Release}: {event.Message}")
             | EventKind.Started when event.RollbackTo = 0L -> started fleet.Journal ledger step.Before (ledger.StartOf event.Release)
             | EventKind.Passed when event.RollbackTo = 0L -> trial().Passed()
             | EventKind.Aborted

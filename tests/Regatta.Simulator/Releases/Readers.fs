@@ -30,7 +30,7 @@ type Process =
 
 /// The applications that read the staged table.
 type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
-    let journal, draw = fleet.Journal, fleet.World.Scheduler.Random
+    let journal, random = fleet.Journal, fleet.World.Scheduler.Random
     let processes = List<Process>()
     let instances = Dictionary<Service, Stack<CancellationTokenSource>>()
     let running = List<Task>()
@@ -71,7 +71,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
 
     let exit (run: Process) =
         if run.Ended = infinity then
-            journal.Say $"{run.Client.Name} ends"
+            journal.Log $"{run.Client.Name} ends"
             run.Ended <- journal.Seconds
             run.Client.Dispose()
 
@@ -151,7 +151,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
             stop.Register(fun () -> exit run) |> ignore
 
             while run.Ended = infinity do
-                let! _ = Calls.attempt (fun () -> List.randomChoiceWith draw nodes ||> session run token)
+                let! _ = Calls.attempt (fun () -> List.randomChoiceWith random nodes ||> session run token)
                 do! fleet.Sleep 0.5
 
             do! fleet.Sleep(float (defaultArg service.Restart 0))
@@ -181,17 +181,17 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
 
         let visit (node: Node, endpoint) =
             task {
-                let table = tableAt endpoint (draw.Next 2 = 0) fleet.Tokens.Admin Layout.prefix
+                let table = tableAt endpoint (random.Next 2 = 0) fleet.Tokens.Admin Layout.prefix
                 let! copy = list node table Layout.prefix
                 copies[copy.Revision] <- copy
                 use limit = new CancellationTokenSource(TimeSpan.FromSeconds 0.5, fleet.World.Clock)
-                return! watch node table Layout.prefix (Seq.randomChoiceWith draw copies.Values) ignore limit.Token
+                return! watch node table Layout.prefix (Seq.randomChoiceWith random copies.Values) ignore limit.Token
             }
 
         running.Add(
             task {
                 while true do
-                    let! _ = Calls.attempt (fun () -> visit (List.randomChoiceWith draw nodes))
+                    let! _ = Calls.attempt (fun () -> visit (List.randomChoiceWith random nodes))
                     do! fleet.Sleep 0.5
             }
         )

@@ -28,7 +28,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         let expected = hotfixes |> Seq.filter (fun fix -> fix.Id > release) |> Seq.fold apply (ledger.StartOf release).Content
 
         if version.Content <> expected then
-            journal.Finds(
+            journal.Fail(
                 "confined",
                 $"{name version} has {shown version.Content}, but release {release} with hotfixes is {shown expected}"
             )
@@ -37,11 +37,11 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
     let keepsHotfixes (version: TableVersion) (stable: int64) (before: V1Ext.Hotfix seq) (after: V1Ext.Hotfix seq) =
         for fix in before do
             if fix.Id > stable && not (after |> Seq.exists (fun kept -> kept.Key = fix.Key && kept.Id >= fix.Id)) then
-                journal.Finds("lost hotfix", $"{name version} lacks hotfix {fix.Id}")
+                journal.Fail("lost hotfix", $"{name version} lacks hotfix {fix.Id}")
 
     /// A forced promotion or a restore may lose an abort.
     let obeysAborts (version: TableVersion) =
-        for release, abort in aborts do
+        for release, abort in aborts |> Seq.filter (fst >> version.Holds) |> Seq.rev do
             let isSameTable = decisionOf version |> Option.exists (fun decision -> decision.Position.Break = abort.Position.Break)
             let epoch = version.Position.Epoch
             let isHandedOver = not epoch.IsForced && epoch.Number = abort.Position.Epoch.Number + 1L
@@ -49,17 +49,20 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
             // The history break of a ring that starts from a copied directory still names a decision from before the break.
             let isRestored () = (ledger.Versions |> Seq.find (fun first -> first.Position.Break = version.Position.Break)).At > abort.At
 
-            if version.Holds release && isSameTable && (epoch = abort.Position.Epoch || isHandedOver) && not (isRestored ()) then
-                journal.Finds("contained", $"{name version} has release {release} after its abort was acknowledged")
+            if not (isSameTable && (epoch = abort.Position.Epoch || isHandedOver)) || isRestored () then
+                ledger.Exempt(AsynchronousReplication, version, version)
+
+            if not (ledger.IsExempt(AsynchronousReplication, version)) then
+                journal.Fail("contained", $"{name version} has release {release} after its abort was acknowledged")
 
     let ringWritten (version: TableVersion) (before: Peer.RingState) (after: Peer.RingState) =
         let release = after.Release.Id
 
         if after.Mark < before.Mark then
-            journal.Finds("in order", $"{name version} goes back from decision {before.Mark} to {after.Mark}")
+            journal.Fail("in order", $"{name version} goes back from decision {before.Mark} to {after.Mark}")
 
         if before.Aborted.Contains release then
-            journal.Finds("contained", $"{name version} has release {release} after recording its abort")
+            journal.Fail("contained", $"{name version} has release {release} after recording its abort")
 
         obeysAborts version
 
@@ -68,10 +71,10 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
             for aborted in Seq.except after.Aborted before.Aborted do
                 if aborted > decision.Stable then
-                    journal.Finds("contained", $"{name version} has forgotten the abort of release {aborted}")
+                    journal.Fail("contained", $"{name version} has forgotten the abort of release {aborted}")
 
             if not (decision.Rings |> Seq.exists (fun ring -> ring.Name = version.Ring && ring.Release = release)) then
-                journal.Finds("in order", $"{name version} has release {release}, which decision {after.Mark} does not give it")
+                journal.Fail("in order", $"{name version} has release {release}, which decision {after.Mark} does not give it")
 
     let written (parent: TableVersion option, version: TableVersion) =
         version.Decision |> Option.iter (fun decision -> hasContent version decision.Stable decision.Hotfixes)
@@ -80,7 +83,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
     let enters (step: Transition) (previous: string) (ring: V1Ext.RingPlan) =
         let has kind = step.Events |> List.exists (fun event -> event.Kind = kind && event.Ring = previous)
-        let wrong (reason: string) = journal.Finds("in order", $"release {step.After.Release} enters {ring.Name}, although {reason}")
+        let wrong (reason: string) = journal.Fail("in order", $"release {step.After.Release} enters {ring.Name}, although {reason}")
 
         if ledger.Arrival(previous, step.After.Release).IsNone then wrong $"{previous} never had it"
         if not (has EventKind.Passed || has EventKind.Promoted) then wrong $"it has not passed {previous}"
@@ -91,7 +94,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         keepsHotfixes step.Version after.Stable before.Hotfixes after.Hotfixes
 
         if not (after.Log.Contains(Seq.last before.Log)) then
-            journal.Finds("lost step", $"{name step.Version} lacks {Seq.last before.Log}")
+            journal.Fail("lost step", $"{name step.Version} lacks {Seq.last before.Log}")
 
         // After a recovery no ring is judged, and each keeps the release that it has.
         if after.Ring <> "" && ledger.StartOf(after.Release).Release.RollbackTo = 0L then
@@ -112,9 +115,9 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
             |> Seq.exists (fun later -> later.Retracts version && later.Served.GetValueOrDefault(other, infinity) < until)
 
         if from < version.At && version.At < until && version.Served.Keys |> Seq.except [ site.Name ] |> Seq.forall hadRetracted then
-            journal.Finds("contained", $"{site.Name} serves {name version}, whose release was aborted while the site was down")
+            journal.Fail("contained", $"{site.Name} serves {name version}, whose release was aborted while the site was down")
 
-    let noteOutages _ =
+    let recordOutages _ =
         for site in fleet.Sites do
             if not (site.Nodes |> Seq.exists _.IsRunning) then
                 let from, until = outages.GetValueOrDefault(site, (0.0, -1.0))
@@ -124,7 +127,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         ledger.Written.Add written
         ledger.Decided.Add decided
         ledger.Served.Add served
-        fleet.World.Clock.CreateTimer(noteOutages, null, TimeSpan.Zero, TimeSpan.FromSeconds 0.1) |> ignore
+        fleet.World.Clock.CreateTimer(recordOutages, null, TimeSpan.Zero, TimeSpan.FromSeconds 0.1) |> ignore
 
     /// The command with this message has succeeded.
     member _.Acknowledged(message: string) =
@@ -134,7 +137,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
     /// A client has this copy of the keys with a prefix, from a read or a watch. `had`: what the node had before that call.
     member _.Saw(node: Node, had: TableVersion list, prefix: string, copy: Listing) =
-        let wrong check (text: string) = journal.Finds(check, $"a client of {node.Name} has {shown copy.Content} {text}")
+        let wrong check (text: string) = journal.Fail(check, $"a client of {node.Name} has {shown copy.Content} {text}")
 
         match ledger.Find copy.Revision with
         | None -> if copy.Revision > 0L then wrong "confined" $"at revision {copy.Revision}, which no ring has had"

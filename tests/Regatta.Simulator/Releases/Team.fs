@@ -30,7 +30,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
         numbers <- numbers + 1
         $"%04d{numbers}"
 
-    let leader () = oracle.Leaders.Head
+    let leader () = oracle.Leader
     let current () = leader().Nodes |> Seq.collect ledger.At |> Seq.tryFind (fun version -> version.Ring = "")
     let decision () = Option.bind _.Decision (current ())
 
@@ -62,7 +62,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
             let! outcome = fleet.Run(site, String.concat " " line, token)
 
             if outcome.Code = 0 then
-                journal.Reaches $"regatta release {words[0]}"
+                journal.Reach $"regatta release {words[0]}"
                 checks.Acknowledged message
         }
 
@@ -74,7 +74,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
     let expect check (problem: unit -> Task<string option>) : Task =
         task {
             let! remaining = fleet.Await(bound, problem)
-            remaining |> Option.iter (fun text -> journal.Finds(check, text))
+            remaining |> Option.iter (fun text -> journal.Fail(check, text))
         }
 
     let unreported () =
@@ -91,7 +91,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
     /// Without a release in progress, all rings and all applications have the content of the staged table.
     let outdated () =
         [ for table in Option.toList (current ()) do
-              for node in Seq.collect (fun (site: Site) -> site.Nodes) fleet.Sites do
+              for node in fleet.Nodes do
                   let own = ledger.At node |> List.filter (fun one -> one.Content = table.Content) |> List.map _.Ring
 
                   let planned =

@@ -24,7 +24,7 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
 
     public Listener With(Port port, Action<IServicePort> addServices)
     {
-        addServices(new Binder(port, _methods));
+        addServices(new Binder(sockets, port, _methods));
         return this;
     }
 
@@ -61,12 +61,20 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
         return [.. _open];
     }
 
-    private sealed class Binder(Port port, Dictionary<string, Func<ServerCall, Task>> methods) : ServiceBinderBase, IServicePort
+    private sealed class Binder(Sockets sockets, Port port, Dictionary<string, Func<ServerCall, Task>> methods)
+        : ServiceBinderBase, IServicePort
     {
         public void Add(Action<ServiceBinderBase> bind) => bind(this);
 
         public override void AddMethod<TIn, TOut>(Method<TIn, TOut> method, UnaryServerMethod<TIn, TOut>? handler) =>
-            Add(method, async (guard, call) => call.Send(await guard.RunAsync(handler!, Only(method, call), call)));
+            Add(method, async (guard, call) =>
+            {
+                TIn request = Only(method, call);
+                TOut reply = await guard.RunAsync(handler!, request, call);
+                call.Send(reply);
+                if (!sockets.Died.IsCancellationRequested)
+                    sockets.Network.OnAnswered(new AnsweredCall(call.Caller, sockets.Machine, request, reply));
+            });
 
         public override void AddMethod<TIn, TOut>(Method<TIn, TOut> method, ServerStreamingServerMethod<TIn, TOut>? handler) =>
             Add(method, (guard, call) => guard.RunAsync(() => handler!(Only(method, call), Replies<TOut>(call), call), call));

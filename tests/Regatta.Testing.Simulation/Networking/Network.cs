@@ -14,11 +14,16 @@ public enum LinkState
     Refusing,
 }
 
+/// <summary>A unary call that a node has answered. The reply may still be lost.</summary>
+public sealed record AnsweredCall(Machine Client, Machine Server, object Request, object Reply);
+
 /// <summary>The links between sites and between machines, one for each direction, and the ports that listen.</summary>
 public sealed class Network(Scheduler scheduler)
 {
     private readonly Dictionary<(string From, string To), Link> _links = [];
     private readonly Dictionary<(Machine From, Machine To), Link> _paths = [];
+
+    public event EventHandler<AnsweredCall>? Answered;
 
     internal Scheduler Scheduler => scheduler;
 
@@ -57,6 +62,8 @@ public sealed class Network(Scheduler scheduler)
 
     /// <summary>The faults that only these two machines have. Their packets also pass the link between their sites.</summary>
     internal Link Between(Machine from, Machine to) => _paths.TryGetValue((from, to), out Link? path) ? path : _paths[(from, to)] = new();
+
+    internal void OnAnswered(AnsweredCall call) => Answered?.Invoke(this, call);
 
     /// <summary>Call this after a link or a machine has changed.</summary>
     internal void Review()

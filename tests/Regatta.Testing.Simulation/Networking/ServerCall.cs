@@ -21,6 +21,8 @@ internal sealed class ServerCall : ServerCallContext
 
     public Inbox Requests { get; } = new();
 
+    public Scheduling.Machine Caller => _client.Connection.Client;
+
     protected override string MethodCore => _client.Method;
 
     protected override string HostCore => "";

@@ -21,6 +21,9 @@ public sealed class Machine(Scheduler scheduler, string name, string site, strin
     /// <summary>By how much its time of day is wrong.</summary>
     public TimeSpan Skew { get; set; }
 
+    /// <summary>The speed of its monotonic clock and its timers, relative to the true time. Set it before any process starts.</summary>
+    public double ClockRate { get; set; } = 1;
+
     /// <summary>How many gRPC calls it has accepted.</summary>
     public long ServedCalls { get; internal set; }
 
@@ -45,7 +48,7 @@ public sealed class Machine(Scheduler scheduler, string name, string site, strin
 
     public override TimeZoneInfo LocalTimeZone => TimeZoneInfo.Utc;
 
-    public override long GetTimestamp() => _booted + scheduler.Now.Ticks;
+    public override long GetTimestamp() => _booted + (long)(scheduler.Now.Ticks * ClockRate);
 
     public override DateTimeOffset GetUtcNow() => Start + scheduler.Now + Skew;
 
@@ -76,7 +79,7 @@ public sealed class Machine(Scheduler scheduler, string name, string site, strin
                 return false;
             int version = ++_version;
             if (dueTime != Timeout.InfiniteTimeSpan)
-                machine.After(dueTime, () => Fire(version, period));
+                machine.After(TimeSpan.FromTicks((long)Math.Ceiling(dueTime.Ticks / machine.ClockRate)), () => Fire(version, period));
             return true;
         }
 

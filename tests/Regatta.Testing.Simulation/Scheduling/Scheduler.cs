@@ -6,7 +6,7 @@ namespace Regatta.Testing.Simulation.Scheduling;
 /// </summary>
 public sealed class Scheduler
 {
-    private const int MostItemsWithoutWaiting = 1_000_000;
+    private const int MaxItemsWithoutWaiting = 1_000_000;
 
     // Two readings of a clock differ if other work ran between them.
     private static readonly TimeSpan ItemTime = TimeSpan.FromTicks(1);
@@ -43,7 +43,7 @@ public sealed class Scheduler
     }
 
     /// <summary>A random duration.</summary>
-    public TimeSpan Milliseconds(double least, double most) => TimeSpan.FromMilliseconds(least + ((most - least) * Random.NextDouble()));
+    public TimeSpan Milliseconds(double min, double max) => TimeSpan.FromMilliseconds(min + ((max - min) * Random.NextDouble()));
 
     public Guid NewGuid()
     {
@@ -96,7 +96,7 @@ public sealed class Scheduler
             object item = _ready[chosen];
             _ready[chosen] = _ready[^1];
             _ready.RemoveAt(_ready.Count - 1);
-            if (items > MostItemsWithoutWaiting)
+            if (items > MaxItemsWithoutWaiting)
                 throw new InvalidOperationException($"a loop never waits: {item.GetType()}");
             Now += ItemTime;
             CapturedRuntime.Execute(item);

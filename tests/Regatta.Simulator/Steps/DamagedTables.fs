@@ -8,6 +8,10 @@ open Regatta.Testing.Simulation.Groups
 /// Damages tables, and checks their repairs. See docs/design/decisions/0077.
 type DamagedTables(fleet: Fleet, oracle: Oracle) =
     let journal = fleet.Journal
+
+    /// A node would delay a fourth repair by a minute.
+    let mutable remaining = 3
+
     let isAlone (node: Node) = node.Site.Nodes.Count = 1
 
     /// Whether a table is known not to continue a state.
@@ -17,13 +21,13 @@ type DamagedTables(fleet: Fleet, oracle: Oracle) =
 
     let repaired (node: Node) (entry: AppliedEntry) =
         let source = if isAlone node then "the upstream" else "a peer"
-        journal.Say $"REPAIRED from {source}: {entry.Table.Name} at {node.Name}, revision {entry.Before.Revision} to {entry.Store.Revision}"
-        journal.Reaches $"repaired from {source}"
-        if entry.Table.GroupId = 1L then journal.Reaches "repaired catalogue"
+        journal.Log $"REPAIRED from {source}: {entry.Table.Name} at {node.Name}, revision {entry.Before.Revision} to {entry.Store.Revision}"
+        journal.Reach $"repaired from {source}"
+        if entry.Table.GroupId = 1L then journal.Reach "repaired catalogue"
 
         // A peer's snapshot is a state of the node's own Raft log.
         if isAlone node && lacks entry.Before entry.Store then
-            journal.Finds("repair", $"{node.Name} loses revision {entry.Before.Revision} of {entry.Table.Name} in a repair")
+            journal.Fail("repair", $"{node.Name} loses revision {entry.Before.Revision} of {entry.Table.Name} in a repair")
 
     /// The cases of docs/reference/known-limits.md, and the leader site's only copy.
     let needsOperator (node: Node) (copy: DamagedTable) =
@@ -33,38 +37,39 @@ type DamagedTables(fleet: Fleet, oracle: Oracle) =
             led.Applied.Incarnation = copy.State.Incarnation
             && (lacks copy.State led || (hasLed && led.Break <> copy.Flushed.Break))
 
-        let isFormerCatalogue = hasLed && copy.GroupId = 1L && copy.Flushed.Epoch <> oracle.Latest
+        let isFormerCatalogue = hasLed && copy.GroupId = 1L && copy.Flushed.Epoch <> oracle.LatestEpoch
 
         isAlone node
-        && (node.Site = oracle.Leaders.Head
-            || (copy.Damage = TableDamage.Closed && (isFormerCatalogue || Seq.exists mayBeGivenUp oracle.Leaders.Head.Nodes[0].Tables)))
+        && (node.Site = oracle.Leader
+            || (copy.Damage = TableDamage.Closed && (isFormerCatalogue || Seq.exists mayBeGivenUp oracle.Leader.Nodes[0].Tables)))
 
     do fleet.World.Applied.Add(fun (struct (node, entry)) -> if entry.IsRepair then repaired node entry)
 
     /// Spares the leader site's only node, and the last good copy of a larger site. Returns whether it has damaged the table.
     member _.TryDamage(node: Node, table: string, damage: TableDamage) =
-        let hasGoodCopy (one: Node) = fleet.GoodTable(one, table).IsSome
+        let hasGoodCopy (one: Node) = fleet.IntactTable(one, table).IsSome
         let peers = node.Site.Nodes |> Seq.except [ node ]
-        let isAllowed = hasGoodCopy node && if isAlone node then node.Site <> oracle.Leaders.Head else Seq.exists hasGoodCopy peers
+        let isAllowed = remaining > 0 && hasGoodCopy node && if isAlone node then node.Site <> oracle.Leader else Seq.exists hasGoodCopy peers
 
         if isAllowed then
+            remaining <- remaining - 1
             node.Damage(fleet.Table(node, table).Value.Applied.Incarnation, damage)
-            journal.Reaches(if damage = TableDamage.Open then "damaged open table" else "damaged closed table")
+            journal.Reach(if damage = TableDamage.Open then "damaged open table" else "damaged closed table")
 
         isAllowed
 
     /// Where a node must not repair a table, the disk returns the right bytes again, and the node restarts.
     member _.UndoUnrepairable() : Task =
         task {
-            for node in fleet.Sites |> Seq.collect _.Nodes do
+            for node in fleet.Nodes do
                 // The node gets the time to make a mistake.
                 if Seq.exists (needsOperator node) node.DamagedTables then do! fleet.Sleep 5.0
 
                 for copy in node.DamagedTables |> Seq.filter (needsOperator node) |> List.ofSeq do
-                    journal.Say $"UNDO the damage to group {copy.GroupId} at {node.Name}"
-                    journal.Reaches "damage needs an operator"
+                    journal.Log $"UNDO the damage to group {copy.GroupId} at {node.Name}"
+                    journal.Reach "damage needs an operator"
                     do! node.StopAsync()
                     node.UndoDamage copy.GroupId
-                    oracle.Look()
+                    oracle.Sample()
                     node.StartAsync() |> ignore
         }

@@ -11,9 +11,9 @@ let private readAnchor = $"kv get {Layout.anchor} --table {Layout.kept}"
 /// Two nodes race to join with one token. At most one may get in, and one must if the leader site stays well.
 let join (fleet: Fleet) (oracle: Oracle) (leader: Site) : Task =
     task {
-        let journal, draw = fleet.Journal, fleet.World.Scheduler.Random
+        let journal, random = fleet.Journal, fleet.World.Scheduler.Random
         let name, began = $"shop{journal.Steps.Count}", journal.Seconds
-        let limits = List.randomChoiceWith draw [ "--forward"; $"--tables {Layout.kept}"; $"--upstream {leader.Addresses}" ]
+        let limits = List.randomChoiceWith random [ "--forward"; $"--tables {Layout.kept}"; $"--upstream {leader.Addresses}" ]
         let! invited = fleet.Run(leader, $"site invite {name} {limits}")
 
         if invited.Code = 0 then
@@ -33,17 +33,17 @@ let join (fleet: Fleet) (oracle: Oracle) (leader: Site) : Task =
             do! fleet.Sleep 7.0
 
             match rivals |> List.filter (fun site -> site.Nodes[0].IsServing) with
-            | [] when oracle.Latest.Number = 0L && oracle.CouldAsk(leader, leader, began) ->
-                journal.Finds("joining", $"{name} has not joined, although {leader.Name} answers")
+            | [] when oracle.LatestEpoch.Number = 0L && oracle.CouldReach(leader, leader, began) ->
+                journal.Fail("joining", $"{name} has not joined, although {leader.Name} answers")
             | [] -> ()
             | [ site ] ->
-                journal.Reaches "joined"
+                journal.Reach "joined"
                 do! site.KillAsync()
                 site.StartAsync() |> ignore
-            | _ -> journal.Finds("joining", $"two nodes have joined as {name} with one token")
+            | _ -> journal.Fail("joining", $"two nodes have joined as {name} with one token")
 
             for line in [ $"site invite {name}"; $"site invite {name} --add"; $"site forget {name} --force --yes" ] do
-                let! _ = fleet.Run(oracle.Leaders.Head, line)
+                let! _ = fleet.Run(oracle.Leader, line)
                 do! fleet.Sleep 0.5
 
             do! Task.WhenAll(rivals |> List.map _.KillAsync())
@@ -62,12 +62,12 @@ let rehearse (fleet: Fleet) (source: Site) : Task =
             let! restored = fleet.Run(site, $"backup restore {place} --yes")
             let! own = fleet.Run(site, readAnchor)
             let! stranger = fleet.Run(site, readAnchor, token = "")
-            fleet.Journal.Reaches "rehearsed"
+            fleet.Journal.Reach "rehearsed"
 
             if restored.Code <> 0 || own.Code <> 0 then
-                fleet.Journal.Finds("backups", $"the backup of {source.Name} is of no use: {restored.Errors}{own.Errors}")
+                fleet.Journal.Fail("backups", $"the backup of {source.Name} is of no use: {restored.Errors}{own.Errors}")
             elif stranger.Code = 0 then
-                fleet.Journal.Finds("backups", $"anybody can read the restored backup of {source.Name}")
+                fleet.Journal.Fail("backups", $"anybody can read the restored backup of {source.Name}")
 
             do! site.KillAsync()
     }

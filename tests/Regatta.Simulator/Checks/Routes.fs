@@ -22,22 +22,26 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     /// When a link between two sites was last too slow for a trace.
     let slowAt = Dictionary<Site * Site, float>()
 
-    /// When a site last had no room for changes.
-    let fullAt = Dictionary<Site, float>()
+    /// When a site last had a history that the leader site lacks. G7 then makes it wait for an operator.
+    let divergedAt = Dictionary<Site, float>()
 
-    /// Since when each node has held the lease of the witnesses.
-    let leasedSince = Dictionary<Node, float>()
+    /// A leader site that holds writes issues no watermarks, so it is no better an upstream than any other.
+    let mutable heldAt = 0.0
 
-    /// Without its lease a leader site issues no watermarks, so it is no better an upstream than any other.
-    let hasLed (leader: Site) (from: float) =
-        leasedSince.Count = 0 || leader.Nodes |> Seq.forall (fun node -> leasedSince.GetValueOrDefault(node, infinity) < from)
+    let hasDiverged (site: Site) (table: string) =
+        match oracle.Lineage.At(site, table), oracle.Lineage.At(oracle.Leader, table) with
+        | Some own, Some led -> not (Seq.contains own led.Ancestry)
+        | _ -> false
+
+    let holdsWrites (node: Node) =
+        node.NotReadyReasons.Count > 0 || node.StalenessOf(Layout.kept).GetValueOrDefault(TimeSpan.MaxValue).TotalSeconds > 3.0
 
     let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
 
     let isInCycle (site: Site) (from: float) =
         let answers one relay =
-            oracle.CouldAsk(one, relay, from)
-            && not (fleet.Refused.Contains one)
+            oracle.CouldReach(one, relay, from)
+            && not (oracle.IsRefused one)
             && oracle.IsNear(one, relay)
             && slowAt.GetValueOrDefault((one, relay), -infinity) < from
 
@@ -46,61 +50,53 @@ type Routes(fleet: Fleet, oracle: Oracle) =
 
     /// A site that can reach the leader site must not stay with a relay that has failed.
     let checkProgress (site: Site) (due: AppliedState) =
-        let leader = oracle.Leaders.Head
+        let leader, from = oracle.Leader, journal.Seconds - float bound
 
         if
-            oracle.CouldAsk(site, leader, journal.Seconds - float bound)
-            && hasLed leader (journal.Seconds - float bound)
+            oracle.CouldReach(site, leader, from)
             && oracle.IsNear(site, leader)
-            && fullAt.GetValueOrDefault(site, -infinity) < journal.Seconds - float bound
-            && not oracle.IsContested
-            && not (journal.Reached.Contains "rolled back")
-            && not (fleet.Refused.Contains site)
-            && (fleet.TableToGiveUp leader).IsNone
+            && List.max [ heldAt; fleet.FullAt site; divergedAt.GetValueOrDefault(site, 0.0) ] < from
+            && not (oracle.IsRefused site)
         then
             match fleet.Table(site.Nodes[0], Layout.kept) with
             // The first fetch through a distant relay takes many round trips.
             | Some own when
                 own.Applied.Incarnation = due.Incarnation
-                && due.Epoch = oracle.Latest
+                && due.Epoch = oracle.LatestEpoch
                 && own.Epoch = due.Epoch
                 && own.Revision > 0L
                 && own.Revision < due.Revision
                 ->
-                journal.Finds("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
+                journal.Fail("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
             | _ -> ()
 
-    let look () =
-        positions <- (fleet.Table(oracle.Leaders.Head.Nodes[0], Layout.kept) |> Option.map _.Applied) :: List.truncate bound positions
+    let sample () =
+        positions <- (fleet.Table(oracle.Leader.Nodes[0], Layout.kept) |> Option.map _.Applied) :: List.truncate bound positions
+
+        if Seq.exists holdsWrites oracle.Leader.Nodes then heldAt <- journal.Seconds
 
         for pair in List.allPairs fleet.Sites fleet.Sites do
             if not (oracle.IsNear pair) then slowAt[pair] <- journal.Seconds
 
         for site in fleet.Sites do
-            if site.HasFullDisks then fullAt[site] <- journal.Seconds
+            if List.exists (hasDiverged site) [ Catalogue.name; Layout.kept ] then divergedAt[site] <- journal.Seconds
             List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
             cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
-            if cycleSeconds[site] > bound then journal.Finds("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")
+            if cycleSeconds[site] > bound then journal.Fail("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")
 
     let logged (message: LoggedMessage) =
         let says (state: PullState) = message.Fields |> Seq.exists (fun field -> state.Equals field.Value)
 
-        match message.Name with
-        | "LeaseRenewal.LogGranted" -> leasedSince[message.Node] <- journal.Seconds
-        | "LeaseRenewal.LogLost"
-        | "SiteLeadership.RoleChanged" when leasedSince.Count > 0 -> leasedSince[message.Node] <- infinity
-        | _ -> ()
-
         if message.Name = "UpstreamSelector.LogMoved" && isInCycle message.Node.Site (journal.Seconds - 3.0) then
-            journal.Finds("cycle", $"{message.Node.Name} closes a cycle of relays that all answer")
+            journal.Fail("cycle", $"{message.Node.Name} closes a cycle of relays that all answer")
 
         // Only a loss of writes can make histories differ.
-        if (says PullState.Fenced || says PullState.LeaderBehind) && not (journal.History.Entries |> List.exists _.Event.IsSplit) then
-            journal.Finds("false alarm", $"{message.Node.Name} says: {message.Text}")
+        if (says PullState.Fenced || says PullState.LeaderBehind) && not (oracle.HasIncident [ ForcedPromotion; SiteRecovered; DisksRestored ]) then
+            journal.Fail("false alarm", $"{message.Node.Name} says: {message.Text}")
 
     do
         world.Logged.Add logged
-        world.Clock.CreateTimer((fun _ -> look ()), null, TimeSpan.Zero, TimeSpan.FromSeconds 1.0) |> ignore
+        world.Clock.CreateTimer((fun _ -> sample ()), null, TimeSpan.Zero, TimeSpan.FromSeconds 1.0) |> ignore
 
     /// Without clients and faults, sites probe less often. That must not make them look for other upstreams.
     member _.Idle() =
@@ -113,12 +109,12 @@ type Routes(fleet: Fleet, oracle: Oracle) =
                 if tenth = 20 then world.Scheduler.Tracer <- Action<string> watch
                 do! fleet.Sleep 0.1
 
-                for node, table in Seq.allPairs (fleet.Sites |> Seq.collect _.Nodes) Layout.tables do
+                for node, table in Seq.allPairs fleet.Nodes Layout.tables do
                     staleness.Add(node.StalenessOf(table).GetValueOrDefault(TimeSpan.MaxValue).TotalSeconds)
 
             world.Scheduler.Tracer <- tracer
 
             // At the end of a long chain a site may be stale enough to ask.
             if asked.Count > 0 && slowAt.Count = 0 && Seq.max staleness < 2.1 then
-                journal.Finds("idle", $"a site asks for offers: {asked[0]}")
+                journal.Fail("idle", $"a site asks for offers: {asked[0]}")
         }

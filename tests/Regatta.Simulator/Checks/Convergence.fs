@@ -36,10 +36,10 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
 /// A site must return to the relay that it prefers, unless that could close a cycle, or the relay is far from the leader site and so lags.
 let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
     match fleet.UpstreamsOf site with
-    | relay :: _ when oracle.Latest.Number = 0L && fleet.UpstreamsOf relay = oracle.Leaders && oracle.IsNear(site, relay) ->
+    | relay :: _ when oracle.LatestEpoch.Number = 0L && fleet.UpstreamsOf relay = oracle.Leaders && oracle.IsNear(site, relay) ->
         let isConfigured = site.Options["replication.leader-address"].StartsWith relay.Addresses
 
-        if isConfigured && oracle.IsNear(relay, oracle.Leaders.Head) && site.Nodes[0].Relay <> relay.Name then
+        if isConfigured && oracle.IsNear(relay, oracle.Leader) && site.Nodes[0].Relay <> relay.Name then
             Some(site, $"{site.Name} has not returned to {relay.Name}")
         else
             None
@@ -48,7 +48,7 @@ let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
 /// Writes through every site, and waits until all nodes have that and the leader site hears from all sites.
 let private disagreement (fleet: Fleet) (oracle: Oracle) =
     task {
-        let leader = oracle.Leaders.Head
+        let leader = oracle.Leader
         let options () = Calls.timed fleet.World.Clock 10.0 fleet.Tokens.Admin
 
         let write (site: Site) =
@@ -84,44 +84,74 @@ let private timeForSnapshots (fleet: Fleet) (leader: Site) =
     let tables = fleet.Sites |> List.map (fun site -> Seq.length site.Nodes[0].Tables) |> List.max
     2.0 * farthest.TotalSeconds * float tables
 
-/// Ends all faults. Returns whether the sites then agree.
-let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
+/// An operator's repair would hide a recovery that does not end by itself. So the advice must have a cause.
+let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice) =
+    let isWitnessLost = oracle.HasIncident [ SiteRecovered; SiteRebuilt; DisksRestored; RightsRevoked ]
+    let mayHavePromised = oracle.HasIncident [ ForcedPromotion ] && fleet.Journal.Reached.Contains "vote granted"
+    fleet.Journal.Reach "advice followed"
+
+    if not isWitnessLost && (advice.Command.Contains "--without-witnesses" || not (mayHavePromised || oracle.HasIncident [ RivalEpochs ])) then
+        fleet.Journal.Fail("advice", $"no site has lost a disk or a right, but {advice.At} is told to run `regatta {advice.Command}`")
+
+let private nameWitnesses (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) =
     task {
-        do! operator.Heal()
-
-        let! problem =
-            fleet.Await(
-                bound + timeForSnapshots fleet oracle.Leaders.Head,
-                fun () ->
-                    task {
-                        do! operator.Repair()
-                        return! disagreement fleet oracle
-                    }
-            )
-
-        match problem with
-        | None ->
-            operator.NoteAgreement()
-            // The history must show that the next step came later.
-            do! fleet.Sleep 0.001
-        | Some(site, text) ->
-            let! _ = fleet.Run(site, "status --all")
-            fleet.Journal.Finds("convergence", text)
-
-        return problem.IsNone
+        // A distant site can agree with the others some seconds before it has registered. The error then advises a second try.
+        let! first = nemesis.NameWitnesses()
+        let! named = if first.Errors.Contains "try again" then nemesis.NameWitnesses() else Task.FromResult first
+        if named.Code <> 0 then fleet.Journal.Fail("witnesses", named.Errors)
+        oracle.RecordWitnesses(named.Code = 0)
     }
 
-/// Checks the final state of tables, leases, caches and tokens. The sites must agree, and only the caches may still run.
-let conclude (fleet: Fleet) (oracle: Oracle) (lostWrites: LostWrites) (caches: Cache list) =
+/// Ends all faults, and calls the operator for as long as something is wrong. Returns whether the sites then agree.
+let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operator) =
+    let journal = fleet.Journal
+
+    let attempt () =
+        task {
+            do! nemesis.UndoUnrepairable()
+            if operator.Undo.Count > 0 then do! operator.Repair()
+            let! problem = disagreement fleet oracle
+            let! hasAdvice = if problem.IsNone && journal.Steps.Count > 0 then operator.HasAdvice oracle.Leader.Name else Task.FromResult false
+            if (problem.IsSome || hasAdvice) && operator.Undo.Count = 0 then do! operator.Repair()
+            return if hasAdvice then Some(oracle.Leader, "`status` still advises a repair") else problem
+        }
+
     task {
-        let history, leader = fleet.Journal.History, oracle.Leaders.Head.Nodes[0]
+        do! nemesis.Heal()
+
+        match! fleet.Await(bound + timeForSnapshots fleet oracle.Leader, attempt) with
+        | None ->
+            journal.Log "AGREED"
+            journal.Steps.ForEach(fun step -> step.Until <- min step.Until journal.Seconds)
+            oracle.RecordAgreement()
+            operator.CloseIncident()
+            if fleet.Plan.Has Feature.Witnesses && not (oracle.HadWitnesses journal.Seconds) then do! nameWitnesses fleet oracle nemesis
+            return true
+        | Some(site, text) ->
+            let! _ = fleet.Run(site, "status --all")
+            journal.Fail("convergence", text)
+            return false
+    }
+
+/// A recovery that has ended stays so: neither the same command nor a restart begins another. The sites must agree.
+let repeatRecovery (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) =
+    task {
+        let epoch = oracle.LatestEpoch
+        let! _ = fleet.Run(oracle.Leader, "site promote --force --yes")
+        if oracle.LatestEpoch <> epoch then fleet.Journal.Fail("needless break", "a healthy leader site begins a new epoch")
+        oracle.RecordAgreement()
+        do! nemesis.Perform(CrashSite(Leader, 0))
+    }
+
+/// Checks the final state of leases, caches and tokens. The sites must agree, and only the caches may still run.
+let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) list) (caches: Cache list) =
+    task {
+        let history, leader = fleet.Journal.History, oracle.Leader.Nodes[0]
         let kept = fleet.Table(leader, Layout.kept).Value
         let! lease = fleet.Await(bound, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
 
         lease
-        |> Option.iter (fun lease -> fleet.Journal.Finds("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
-
-        lostWrites.Check kept
+        |> Option.iter (fun lease -> fleet.Journal.Fail("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
 
         /// Records what is still wrong when the time is up.
         let expect (by: string) (wrong: unit -> Task<Event option>) =
@@ -139,7 +169,8 @@ let conclude (fleet: Fleet) (oracle: Oracle) (lostWrites: LostWrites) (caches: C
                 event |> Option.iter (fun event -> history.Add(by, history.Now, event))
             }
 
-        for cache in caches do
+        // The operator may have given up a table.
+        for cache in caches |> List.filter (fun cache -> fleet.Table(leader, cache.Table).IsSome) do
             do!
                 expect cache.Name (fun () ->
                     task {
@@ -152,14 +183,13 @@ let conclude (fleet: Fleet) (oracle: Oracle) (lostWrites: LostWrites) (caches: C
                                 Some(CacheAtEnd(cache.Table, cache.Copy, actual))
                     })
 
-        // Restoring copies gives up revocations, too.
-        for owner, token in (if fleet.Journal.Reached.Contains "rolled back" then [] else fleet.Tokens.Guests) do
-            if history.Entries |> List.exists (fun entry -> entry.Event = Revoked owner) then
-                for node in fleet.Endpoints do
-                    do!
-                        expect node.Name (fun () ->
-                            task {
-                                let! isAccepted = Tokens.isAccepted node token
-                                return if isAccepted then Some(TokenAtEnd(node.Site, owner, true)) else None
-                            })
+        // All nodes have the leader site's catalogue, so they need no more time.
+        for owner, revocation in revocations do
+            for node in fleet.Endpoints do
+                let! isAccepted = Calls.attempt (fun () -> Tokens.isAccepted node (Map(fleet.Tokens.Guests)[owner]))
+                history.Add(node.Name, history.Now, TokenAtEnd(node.Site, owner, (isAccepted = Some true)))
+
+            fleet.Journal.Defer(fun () ->
+                if not (fleet.Journal.Exemptions.Covers([ OlderDisks ], revocation)) then
+                    history.Add("operator", int64 (revocation.Began * 1e6), Revoked owner))
     }

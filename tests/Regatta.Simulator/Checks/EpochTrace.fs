@@ -45,7 +45,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
 
         if histories.ContainsKey now.Chain then
             // Before a forced promotion a site learns epochs from the inventories of others.
-            if now.Epoch.Number > 0L && oracle.Forcing.Contains site then heard.Add((site, now.Epoch)) |> ignore
+            if now.Epoch.Number > 0L && oracle.Incidents.Contains((site, ForcedPromotion)) then heard.Add((site, now.Epoch)) |> ignore
 
             if histories[now.Chain] <> before then
                 relyOn site (fun _ -> true)
@@ -55,7 +55,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
             originate (if now.Epoch.IsForced then "Promote" else "Appoint") (show now.Epoch)
         elif now.Epoch <> entry.Before.Epoch then
             originate "Begin" (show now.Epoch)
-        elif not isCatalogue && writes.Add((site, now.Epoch, oracle.Latest)) then
+        elif not isCatalogue && writes.Add((site, now.Epoch, oracle.LatestEpoch)) then
             originate "Write" $"[writer |-> {numberOf site.Id}, number |-> {writes.Count - 1}]"
         else
             histories[now.Chain] <- before
@@ -69,7 +69,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
         hasEnded <-
             hasEnded
             || not (List.contains site.Id ids)
-            || fleet.Journal.Reached.Contains "rolled back"
+            || oracle.HasIncident [ DisksRestored ]
             || (entry.Table.Name = Layout.kept && (group <> table || entry.Store.IsErased))
 
         if not hasEnded && (group = 1L || group = table) && now.Index > reached.GetValueOrDefault((site, group), 0L) then
@@ -84,7 +84,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
 
     do
         add "Init" fleet.Sites.Head []
-        fleet.World.Applied.Add(fun (struct (node, entry)) -> if List.contains node.Site fleet.Sites then applied node.Site entry)
+        fleet.Applied.Add(fun (node, entry) -> applied node.Site entry)
         fleet.World.Logged.Add logged
 
     /// Writes the module that TLC checks. The file's name is that of the module.

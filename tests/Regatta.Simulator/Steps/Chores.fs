@@ -73,18 +73,18 @@ let private askAsOtherPrograms (fleet: Fleet) (node: Node) : Task =
     }
 
 /// Does a few of them at the same time.
-let perform (fleet: Fleet) (site: Site) : Task =
-    let draw = fleet.World.Scheduler.Random
+let perform (fleet: Fleet) (oracle: Oracle) (site: Site) : Task =
+    let random = fleet.World.Scheduler.Random
     let files = System.IO.Path.Combine(fleet.World.Files, $"chore-{fleet.Journal.Steps.Count}")
 
     // That would give the name of a forgotten site to a new one, and lock the old one out for good.
-    let reusesName line = fleet.Refused |> Seq.exists (fun refused -> line = $"site invite {refused.Name}")
+    let reusesName line = fleet.Sites |> List.filter oracle.IsRefused |> List.exists (fun refused -> line = $"site invite {refused.Name}")
 
     let follow (lines: string list) : Task =
         task {
             for line in Seq.filter (not << reusesName) lines do
                 let! outcome = fleet.Run(site, line)
-                if outcome.Errors.Contains "the nodes differ" then fleet.Journal.Finds("one history", outcome.Errors)
+                if outcome.Errors.Contains "the nodes differ" then fleet.Journal.Fail("one history", outcome.Errors)
         }
 
     let restoreTwice () : Task =
@@ -95,6 +95,6 @@ let perform (fleet: Fleet) (site: Site) : Task =
             do! follow [ "table delete copy --yes" ]
         }
 
-    let chosen = procedures files (List.randomChoiceWith draw fleet.Sites).Name |> List.randomSampleWith draw 5
-    let further = if draw.Next 3 = 0 then restoreTwice () else askAsOtherPrograms fleet (Seq.randomChoiceWith draw site.Nodes)
-    Task.WhenAll(further :: List.map follow chosen)
+    let chosen = procedures files (List.randomChoiceWith random fleet.Sites).Name |> List.randomSampleWith random 5
+    let extra = if random.Next 3 = 0 then restoreTwice () else askAsOtherPrograms fleet (Seq.randomChoiceWith random site.Nodes)
+    Task.WhenAll(extra :: List.map follow chosen)

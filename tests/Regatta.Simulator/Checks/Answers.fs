@@ -1,0 +1,76 @@
+/// Checks the clients' answers across history breaks, at the end of a run.
+module Regatta.Simulator.Answers
+
+open Regatta.Chaos.Operators
+
+/// While a table has two histories, revisions do not say which of two answers is later.
+let private forkLimits = [ TwoLeaderSites; ClockBehind ]
+
+let private answerOf (entry: Entry) =
+    match entry.Event with
+    | Written(table, revision, _, _)
+    | Locked(table, revision)
+    | ReadGlobally(table, revision)
+    | Listed(table, { Revision = revision })
+    | Cached(table, { Revision = revision }) ->
+        let began, ended = float entry.During.Began / 1e6, float entry.During.Ended / 1e6
+        Some { Table = table; Revision = revision; Began = began; Ended = ended; Source = entry.By }
+    | _ -> None
+
+let private select (fleet: Fleet) (models: ModelClients) (isEvent: Event -> bool) (isRequest: Regatta.Spec.Request -> bool) =
+    (fleet.Journal.History.Entries |> List.filter (_.Event >> isEvent) |> List.choose answerOf)
+    @ (models.Answered |> List.filter (fst >> _.Call.Request >> isRequest) |> List.map snd)
+
+let writes fleet models = select fleet models _.IsWritten _.IsWrite
+
+/// Runs the checks of the chaos suite. They get no `Split` event, which would excuse all answers until the sites agree.
+let private checkHistory (fleet: Fleet) =
+    let exemptions = fleet.Journal.Exemptions
+
+    let judged (entry: Entry) =
+        match entry.Event, answerOf entry with
+        // It need not be above any earlier revision, but later ones must be above it.
+        | (Written _ | Locked _), Some answer when exemptions.Covers(forkLimits, answer) -> Some { entry with During.Began = 0L }
+        | SessionRead(table, written, _), _ when exemptions.Covers(forkLimits, fleet.SessionWrites[(table, written)]) -> None
+        | _, answer ->
+            Option.iter exemptions.Count answer
+            Some entry
+
+    for check, findings in HistoryChecks.findings (List.choose judged fleet.Journal.History.Entries) do
+        fleet.Journal.Fail(check, findings.Head)
+
+/// A session that is not told of a break sees one history.
+let private checkSessions (journal: Journal) (lineage: Lineage) (models: ModelClients) =
+    for _, calls in models.Answered |> List.groupBy (fst >> _.Call.Client) do
+        for earlier, later in List.pairwise (List.map snd calls) do
+            let continues (commit: Commit) = commit.Ancestry |> Seq.exists (fun ancestor -> ancestor.Revision = earlier.Revision)
+
+            if not (journal.Exemptions.Covers(forkLimits, later) || journal.Exemptions.Covers(forkLimits, earlier)) then
+                if not (lineage.Find(later.Table, later.Revision) |> Option.exists continues) then
+                    journal.Fail("sessions", $"{later.Source} at %.3f{later.Began} s lacks revision {earlier.Revision}, and was not told")
+
+let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) =
+    let journal, writes = fleet.Journal, writes fleet models
+    let commitOf (answer: Answer) = oracle.Lineage.Find(answer.Table, answer.Revision)
+    let committed = [ for write in writes do for commit in Option.toList (commitOf write) -> write, commit ]
+
+    /// No write that was acknowledged before `due` has a higher revision or a later epoch.
+    let checkRecent (check: string) (due: float) (answer: Answer) =
+        if not (journal.Exemptions.Covers(forkLimits, answer)) then
+            for own in Option.toList (commitOf answer) do
+                for write, commit in committed do
+                    if write.Ended < due && (write.Revision > own.Revision || commit.Epoch.CompareTo own.Epoch > 0) && write.Table = own.Table then
+                        let missed = $"revision {write.Revision}, of {write.Source} at %.3f{write.Ended} s"
+                        journal.Fail(check, $"{answer.Source} at %.3f{answer.Began} s gets revision {own.Revision}, after {missed}")
+
+    for answer in writes @ select fleet models _.IsReadGlobally _.IsRead do
+        checkRecent (if oracle.HadWitnesses answer.Began then "witnesses" else "staleness") answer.Began answer
+        commitOf answer |> Option.iter (fun commit -> votes.CheckLease(answer, commit))
+
+    for call, answer in models.Answered do
+        journal.Exemptions.Count answer
+        call.Staleness |> Option.iter (fun bound -> checkRecent "staleness" (answer.Began - float bound / 1e6) answer)
+
+    models.Check()
+    checkSessions journal oracle.Lineage models
+    checkHistory fleet

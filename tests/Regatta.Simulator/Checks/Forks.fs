@@ -1,0 +1,68 @@
+namespace Regatta.Simulator
+
+open System.Collections.Generic
+open Regatta.Core
+
+/// Grants the exemptions for the times at which a table had two histories. Each covers only the revisions of one segment.
+type Forks(fleet: Fleet, oracle: Oracle) =
+    let journal, lineage = fleet.Journal, oracle.Lineage
+
+    /// Until when a running node may have taken each epoch for the latest one.
+    let followedUntil = Dictionary<SiteEpoch, float>()
+
+    /// The promotions of sites that the others have forgotten or distrust.
+    let unrecognized = HashSet<Commit>()
+
+    /// The error of the clock that has chosen each break's revision is within these seconds.
+    let skews = Dictionary<Commit, float list>()
+
+    let sampled () =
+        for node in fleet.Nodes do
+            if node.Epoch.HasValue then followedUntil[node.Epoch.Value] <- journal.Seconds + 0.5
+
+    let committed (_, _, commit: Commit) =
+        if commit.Epoch <> commit.ParentEpoch && oracle.IsRefused commit.Origin then unrecognized.Add commit |> ignore
+        if commit.IsBreak then skews[commit] <- [ for node in commit.Origin.Nodes -> node.Machine.Skew.TotalSeconds ]
+
+    /// A leader site that is replaced without a handover continues its history until it hears of that.
+    let exemptReplaced ({ First = first; Last = last }: Segment) =
+        let replaces (promotion: Commit) =
+            promotion.Epoch.CompareTo first.Epoch > 0
+            && (promotion.Epoch.IsForced || promotion.Ancestry |> Seq.forall (fun earlier -> earlier.Epoch <> first.Epoch))
+
+        for promotion in Seq.filter replaces lineage.Promotions do
+            let from = max promotion.At first.At
+            let successor = lineage.SegmentsOf first.Table |> Seq.tryFind (fun other -> other.First.Epoch = promotion.Epoch)
+            let fork = successor |> Option.bind (fun other -> other.First.Ancestry |> Seq.tryFind (HashSet last.Ancestry).Contains)
+            let revisions = fork |> Option.fold (fun lowest shared -> max lowest shared.Revision) first.Revision, last.Revision
+            let grant limit = journal.Exemptions.Grant(limit, first.Table, revisions, (from, followedUntil.GetValueOrDefault(first.Epoch, 0.0)))
+
+            if not (oracle.HadWitnesses from) then
+                grant TwoLeaderSites
+                if unrecognized.Contains promotion then grant UnrecognizedLeaderSite
+
+    /// A break jumps to the time of day. So the history that loses has the higher revisions if its break was later by the clocks.
+    let exemptOvertaken (winner: Segment) (loser: Segment) =
+        let breakOf (segment: Segment) = segment.First.Ancestry |> Seq.tryFind _.IsBreak
+        let revisions, from = (winner.First.Revision, winner.Last.Revision), max winner.First.At loser.First.At
+
+        match breakOf winner, breakOf loser with
+        | Some lower, Some higher when lower.Revision < higher.Revision ->
+            if higher.At + 1.0 > lower.At && higher.Epoch <> lower.Epoch && not (oracle.HadWitnesses from) then
+                journal.Exemptions.Grant(TwoLeaderSites, lower.Table, revisions, (from, oracle.AgreementAfter from))
+            elif higher.At + List.max skews[higher] > lower.At + List.min skews[lower] then
+                journal.Exemptions.Grant(ClockBehind, lower.Table, revisions, (from, oracle.AgreementAfter winner.Last.At))
+        | _ -> ()
+
+    do
+        oracle.Sampled.Add sampled
+        lineage.Committed.Add committed
+
+    /// Call this at the end of the run.
+    member _.GrantExemptions() =
+        for segment in lineage.Segments do
+            exemptReplaced segment
+
+            for other in lineage.SegmentsOf segment.First.Table do
+                if (other.First.Epoch.CompareTo segment.First.Epoch, other.First.At) < (0, segment.First.At) then
+                    exemptOvertaken segment other
