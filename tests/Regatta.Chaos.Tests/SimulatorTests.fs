@@ -30,34 +30,49 @@ let private repeats () =
     Expect.hasLength all 5 "runs"
     Expect.equal (traces (seeds 4 2 [])) all[3..] "the traces, without the seeds before them"
 
-let private staysLive () =
-    let output = seeds 4 4 [ "--liveness" ]
-    Expect.stringContains output "broken node" "the states reached"
-    Expect.equal (traces (seeds 7 1 [ "--liveness" ])) [ List.last (traces output) ] "the trace in another process"
+let private scenarios = Path.Combine(Build.repository, "tests/Regatta.Simulator/Scenarios")
+let private plan (name: string) = [ "--plan"; Path.Combine(scenarios, name + ".plan") ]
 
-/// 56: the disk of a relay's node hangs. 106: the node that pulls a table is stale.
-/// 116: a distant site returns to its relay. 122: a table's Raft leader is cut off from that of the catalogue.
-let private staysLiveInRareCases () =
-    for seed in [ 29; 51; 56; 106; 116; 122; 225; 271; 311; 436; 751; 838; 952; 1082; 1086; 1176; 1864 ] do
-        seeds seed 2 [ "--liveness"; "--plan"; string seed ] |> ignore
+let private staysLive () =
+    let output = seeds 1 3 (plan "liveness/hung-disk")
+    Expect.stringContains output "broken node" "the states reached"
+    Expect.equal (traces (seeds 3 1 (plan "liveness/hung-disk"))) [ List.last (traces output) ] "the trace in another process"
+
+let private passAll (folder: string) () =
+    for file in Directory.GetFiles(Path.Combine(scenarios, folder)) do
+        seeds 1 2 [ "--plan"; file ] |> ignore
 
 let private repairsTables () =
-    let output = seeds 1_000_003 1 [ "--logs" ]
+    let output = simulate ("--logs" :: plan "repairs/both-sources")
 
     for source in [ "a peer"; "the upstream" ] do
-        Expect.isTrue (output.Contains $"REPAIRED from {source}") $"a repair from {source}; if this seed has none, choose another"
+        Expect.isTrue (output.Contains $"REPAIRED from {source}") $"a repair from {source}"
 
-/// 1000020: a former leader site cannot open a table, and its log has writes that were given up.
-/// 1000084: a node that cannot open its catalogue misses a promotion.
-let private repairsInRareCases () =
-    for seed in [ 1_000_020; 1_000_084 ] do
-        seeds seed 1 [ "--logs" ] |> ignore
+let private citesKnownLimits () =
+    let page = Regex.Replace(File.ReadAllText(Path.Combine(Build.repository, "docs/reference/known-limits.md")), @"\s+", " ")
+    let quotes = (simulate [ "--limits" ]).Split('\n', StringSplitOptions.TrimEntries ||| StringSplitOptions.RemoveEmptyEntries)
+    Expect.isNonEmpty quotes "the cited limits"
+    Expect.sequenceEqual (quotes |> Array.filter (page.Contains >> not)) [] "the quotes that the page lacks"
+
+let private exemptsOnlyWithoutWitnesses () =
+    let exempts name = (seeds 1 2 (plan name)).Contains "answers exempt: TwoLeaderSites"
+    Expect.equal (exempts "promotions", exempts "witnesses") (true, false) "exemptions without and with witnesses"
+
+let private resumes () =
+    use scratch = new Scratch()
+    let options = [ "--progress"; scratch.Sub "progress.jsonl" ] @ plan "older-disks"
+    seeds 1 2 options |> ignore
+    File.AppendAllText(scratch.Sub "progress.jsonl", "\n{\"Seed\":3,")
+    let output = seeds 1 3 options
+    Expect.hasLength (traces output) 1 "the runs of the second part"
+    Expect.stringContains output "3 advice followed" "the states of both parts"
+    Expect.stringContains output "3 passed" "the results of both parts"
 
 let private followsSpecification () =
     Tlc.skipIfMissing ()
     use scratch = new Scratch()
     let observed = scratch.Sub "Runs.tla"
-    seeds 9 20 [ "--epochs"; observed ] |> ignore
+    seeds 1 20 [ "--epochs"; observed; "--having"; "Promote,Force,Failover" ] |> ignore
 
     let check () =
         Tlc.run scratch.Path [ "SiteEpochs.tla"; "SiteEpochsTrace.tla"; "SiteEpochsTrace.cfg" ] "SiteEpochsTrace.cfg" "Runs.tla"
@@ -68,19 +83,22 @@ let private followsSpecification () =
 
 let private shrinks () =
     use scratch = new Scratch()
-    let output = simulate [ "--seed"; "41"; "--until"; "rolled back"; "--output"; scratch.Path ]
-    Expect.isMatch output @"shrunk from \d+ steps to [1-3]:" "the steps; if this seed does not roll back any more, choose another"
-    Expect.stringContains (File.ReadAllText(scratch.Sub "seed-41.html")) "RollBack" "the report"
-    let replayed = simulate (List.ofArray (Regex.Match(output, "--seed .* --logs").Value.Split ' '))
+    let output = simulate ([ "--until"; "restored Directories"; "--output"; scratch.Path ] @ plan "older-disks")
+    Expect.isMatch output "shrunk from 4 steps to 2:" "the steps"
+    Expect.stringContains (File.ReadAllText(scratch.Sub "seed-1.html")) "RestoreDisks" "the report"
+    let replayed = simulate (List.ofArray (Regex.Match(output, "--plan .* --logs").Value.Split ' '))
     Expect.equal (traces replayed) (traces output).Tail "the printed command repeats the shrunk run"
 
 let tests =
     testList
         "simulator"
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
+          testCase "each kind of exemption cites an entry of the known limits" citesKnownLimits
+          Tier.medium (testCase "the answers of a replaced leader site are exempt only without witnesses" exemptsOnlyWithoutWitnesses)
+          Tier.medium (testCase "a batch that was killed continues with the next seed" resumes)
           Tier.medium (testCase "with permanent faults, a healthy core makes progress and status names the broken nodes" staysLive)
-          Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" staysLiveInRareCases)
+          Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" (passAll "liveness"))
           Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
-          Tier.medium (testCase "plans that once broke a repair have no findings" repairsInRareCases)
+          Tier.medium (testCase "plans that once broke a repair have no findings" (passAll "repairs"))
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
           Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]
