@@ -28,6 +28,9 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
             maxSkew <- site.Nodes |> Seq.fold (fun most node -> max most (abs node.Machine.Skew.TotalSeconds)) maxSkew
             if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
 
+            if oracle.Incidents.Contains((site, DisksRestored)) && bootedAt.TryFind site = Some journal.Seconds then
+                knownSince.Remove((site.Id, oracle.LatestEpoch)) |> ignore
+
             if site.Nodes |> Seq.forall (fun node -> node.Epoch = Nullable oracle.LatestEpoch) then
                 knownSince.TryAdd((site.Id, oracle.LatestEpoch), journal.Seconds) |> ignore
 
@@ -134,7 +137,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
                 journal.Fail("promotion", $"at {site.Name} it succeeds before {Layout.kept} has entered the epoch")
 
             let isUnaware = former.Nodes |> Seq.forall (fun node -> node.Epoch <> Nullable latest)
-            let isListed = outcome.Errors.Contains $"site {former.Name} answers and still accepts writes"
+            let isListed = outcome.Errors.Contains $"site {former.Name} answers and still"
 
             if isUnaware && isListed && oracle.CouldReach(site, former, began) && not (outcome.Errors.Contains "has not confirmed") then
                 journal.Fail("promotion", $"at {site.Name} it succeeds before {former.Name} knows of it")

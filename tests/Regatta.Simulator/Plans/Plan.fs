@@ -93,7 +93,7 @@ type Step =
     | Limit of Target
     /// The leader site stops, and its disks are copied.
     | CopyDisks
-    /// The leader site starts from the last copy.
+    /// The site that was copied last starts from that copy.
     | RestoreDisks of CopyKind
     | Backup of Target
     | Restore

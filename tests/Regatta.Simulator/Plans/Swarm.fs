@@ -56,7 +56,7 @@ type Swarm(seed: int) =
                   oneOf [ CrashSite(Actor, 12); Crash(Actor, any (), 1); Elections Actor; Pause(Actor, any (), seconds ()) ]
                   FillDisks(Actor, DiskSpace.Full, oneOf [ 3; 6 ])
                   StallTable(Actor, oneOf [ 3; 8 ])
-                  oneOf [ Partition(Actor, state (), oneOf [ 3; 8 ]); Force(standby ()); Create ] ]
+                  oneOf [ Partition(Actor, state (), oneOf [ 3; 8 ]); Force(standby ()); Create; damage Actor ] ]
 
         let atResponder = oneOf [ CrashSite(Responder, 0); CrashSite(Responder, 0); Restart(Responder, any ()); Partition(Responder, state (), 8) ]
 
@@ -67,10 +67,11 @@ type Swarm(seed: int) =
         else
             When(oneOf [ EpochBegun; EpochBegun; TableMarked ], 0, atActor)
 
-    /// Aims a fault at the last step of an episode, and may repeat the whole incident.
+    /// Aims a fault at the restore or the last step of an episode, and may repeat the whole incident.
     let incident (hasWitnesses: bool) (episode: unit -> (Step * int) list) () =
         let aimed (steps: (Step * int) list) =
-            if chance 55 then List.insertAt (steps.Length - 1) (aimedFault hasWitnesses, 0) steps else steps
+            let last = steps |> List.tryFindIndexBack (fst >> _.IsRestoreDisks) |> Option.defaultValue (steps.Length - 1)
+            if chance 55 then List.insertAt last (aimedFault hasWitnesses, 0) steps else steps
 
         let first = episode ()
         aimed first @ if chance 25 then (oneOf [ Settle; Settle; Return Former ], 500) :: aimed first else []
@@ -85,6 +86,7 @@ type Swarm(seed: int) =
               [ Force(oneOf [ successor; site () ]), 8000 ]
               [ Cut(successor, Leader, link), 1000; Force successor, 9000 ]
               [ StallTable(successor, 3), 2000; Force successor, 8000 ]
+              [ Rebuild successor, random.Next 1500; Failover(loss (), successor), pause () ]
               lag @ paced [ Failover(loss (), Standby 0) ]
               paced [ Force successor; oneOf [ Force(standby ()); Promote(standby ()); Failover(loss (), standby ()) ] ] ]
 
@@ -108,8 +110,16 @@ type Swarm(seed: int) =
               [ Isolate(Leader, node, 6), random.Next(1000, 4000); Recover(Leader, node), random.Next 12_000 ] ]
 
     let oldDisks () =
-        let meanwhile = oneOf [ Create; Recreate; Revoke(any ()); ChangeWitnesses(any ()); Lose(follower (), loss ()) ]
-        [ CopyDisks, 2000; if chance 50 then meanwhile, 2000 ] @ paced [ RestoreDisks(oneOf [ Directories; Images ]) ]
+        let change = oneOf [ Create; Recreate; Revoke(any ()); ChangeWitnesses(any ()) ]
+        let promotion = oneOf [ Promote(standby ()); Force(standby ()) ]
+        let restore = RestoreDisks(oneOf [ Directories; Images ])
+
+        [ CopyDisks, 2500; if chance 50 then change, 1500 ]
+        @ oneOf
+            [ paced [ restore ]
+              [ restore, 1000; Partition(Leader, state (), 13), 0; CrashSite(Leader, 0), 12_000 ]
+              [ Partition(Leader, state (), 13), 1000; RestoreDisks Directories, 12_000 ]
+              [ promotion, 500; Settle, 0; restore, pause () ] ]
 
     let witnessFaults () =
         oneOf

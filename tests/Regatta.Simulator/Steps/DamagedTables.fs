@@ -45,11 +45,13 @@ type DamagedTables(fleet: Fleet, oracle: Oracle) =
 
     do fleet.World.Applied.Add(fun (struct (node, entry)) -> if entry.IsRepair then repaired node entry)
 
-    /// Spares the leader site's only node, and the last good copy of a larger site. Returns whether it has damaged the table.
+    /// Spares the last good copy of a larger site. At the leader site's only node, a table can only fail to open during an incident.
+    /// Returns whether it has damaged the table.
     member _.TryDamage(node: Node, table: string, damage: TableDamage) =
         let hasGoodCopy (one: Node) = fleet.IntactTable(one, table).IsSome
         let peers = node.Site.Nodes |> Seq.except [ node ]
-        let isAllowed = remaining > 0 && hasGoodCopy node && if isAlone node then node.Site <> oracle.Leader else Seq.exists hasGoodCopy peers
+        let mayFailToOpen = damage = TableDamage.Closed && table <> Catalogue.name && oracle.Incidents.Count > 0
+        let isAllowed = remaining > 0 && hasGoodCopy node && if isAlone node then node.Site <> oracle.Leader || mayFailToOpen else Seq.exists hasGoodCopy peers
 
         if isAllowed then
             remaining <- remaining - 1

@@ -11,6 +11,7 @@ open Regatta.Testing.Simulation
 [<NoComparison; NoEquality>]
 type private DiskCopy =
     {
+        Site: Site
         SiteIds: Guid list
         Epoch: SiteEpoch
         TakenAt: float
@@ -24,6 +25,7 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
     let journal, lineage = fleet.Journal, oracle.Lineage
     let offline = HashSet<Site>()
     let mutable copy: DiskCopy option = None
+    let mutable lastRestoreAt = 0.0
     let siteIds () = fleet.Sites |> List.map _.Id
 
     let start (node: Node) =
@@ -53,7 +55,7 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
         let restoredAt = journal.Seconds
 
         for { First = first; Last = last } in lineage.Segments do
-            if last.At >= taken.TakenAt && last.Epoch = taken.Epoch then
+            if last.At >= taken.TakenAt && last.Origin = taken.Site then
                 let kept = last.Ancestry |> Seq.tryFind (fun commit -> commit.At < taken.TakenAt) |> Option.defaultValue first
 
                 journal.DeferGrant(fun () ->
@@ -63,17 +65,34 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
                     let until = List.max (oracle.AgreementAfter restoredAt :: reusedAt)
                     journal.Exemptions.Grant(OlderDisks, last.Table, (kept.Revision, last.Revision), (taken.TakenAt, until)))
 
-    /// Nodes recognize an image only if a site that may be promoted answers at their start, and has newer data.
-    let wouldNotice (site: Site) (taken: DiskCopy) =
-        let isNewer (commit: Commit) =
-            commit.At > taken.TakenAt + 1.0 && commit.Epoch = taken.Epoch
+    let answersSince (site: Site) (other: Site) = max (oracle.UpSince other) (oracle.LinkedSince(site, other))
+
+    /// The sites that the copy trusts, and that would tell it now that they have newer data.
+    let sitesAhead (taken: DiskCopy) =
+        let isNewer (commit: Commit) = commit.At > taken.TakenAt + 1.0 && commit.Epoch = oracle.LatestEpoch
 
         let isAhead (other: Site) =
             fleet.PlanOf(other).MayLead
-            && max (oracle.UpSince other) (oracle.LinkedSince(site, other)) < infinity
+            && answersSince taken.Site other < infinity
             && other.Nodes |> Seq.forall (fun node -> lineage.At(node, Layout.kept) |> Option.exists isNewer)
 
-        taken.IsSettled && oracle.Incidents.Count = 0 && siteIds () = taken.SiteIds && List.exists isAhead fleet.Sites
+        if taken.IsSettled && oracle.Incidents.Count = 0 && siteIds () = taken.SiteIds then List.filter isAhead fleet.Sites else []
+
+    /// The site must hold writes until an operator decides. Once it has had time to ask, no silence and no restart ends that.
+    let expectHold (site: Site) (ahead: Site list) =
+        let restoredAt, epoch, hasAsked = journal.Seconds, oracle.LatestEpoch, ref false
+        let answering () = ahead |> List.filter (fun other -> answersSince site other <= restoredAt)
+
+        oracle.Sampled.Add(fun () ->
+            if oracle.UpSince site + 4.0 < journal.Seconds && answering () |> List.exists (fun other -> oracle.IsNear(site, other)) then
+                hasAsked.Value <- true)
+
+        lineage.Committed.Add(fun (_, entry, commit) ->
+            let isOwn = commit.Origin = site && commit.Table = Layout.kept && entry.Proposed.TotalSeconds > restoredAt
+            let isSameRestore = lastRestoreAt = restoredAt
+
+            if isOwn && isSameRestore && commit.Epoch = epoch && (hasAsked.Value || not (answering ()).IsEmpty) then
+                journal.Fail("old disks", $"{site.Name} writes revision {commit.Revision}, although {ahead.Head.Name} has newer data"))
 
     /// Starts a node, unless its disk is being replaced or was left out of a recovery.
     member _.Start(node: Node) = start node
@@ -84,28 +103,40 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
 
             copy <-
                 Some
-                    { SiteIds = siteIds ()
+                    { Site = site
+                      SiteIds = siteIds ()
                       Epoch = oracle.LatestEpoch
                       TakenAt = journal.Seconds
                       IsSettled = oracle.Incidents.Count = 0
                       Restore = fun kind -> (if kind = Images then images else directories).Invoke() }
                 |> Option.filter (fun _ -> site = oracle.Leader))
 
-    /// Does nothing after a promotion. Restores directories instead of images that the nodes could not recognize.
-    member _.Restore(site: Site, kind: CopyKind) =
-        whileOffline site _.StopAsync() (fun () ->
-            match copy with
-            | Some taken when taken.Epoch = oracle.LatestEpoch && List.contains site.Id taken.SiteIds ->
-                let kind = if wouldNotice site taken then kind else Directories
+    /// Images, and copies from before a promotion, are restored only if another site will tell the nodes that they are old. The known
+    /// limits promise nothing otherwise. `isIdle`: no other step is under way.
+    member _.Restore(wanted: CopyKind, isIdle: bool) =
+        let restore ({ Site = site } as taken: DiskCopy) () =
+            let ahead, isSameEpoch = sitesAhead taken, taken.Epoch = oracle.LatestEpoch
+            let isNoticed = isIdle && not ahead.IsEmpty
+            let kind = if isNoticed && isSameEpoch then wanted else Directories
+
+            if List.contains site.Id taken.SiteIds && (isSameEpoch || isNoticed) then
                 journal.Log $"RESTORE {kind} at {site.Name}"
-                journal.Reach $"restored {kind}"
+                journal.Reach(if isSameEpoch then $"restored {kind}" else "restored an earlier epoch")
+                lastRestoreAt <- journal.Seconds
                 record site DisksRestored
                 exemptLost taken
+                if isSameEpoch then expectHold site ahead
                 if not (oracle.HadWitnesses taken.TakenAt) then oracle.RecordWitnesses false
                 taken.Restore kind
-                // The guide asks for this.
+                // G11 asks for this.
                 site.Nodes |> Seq.iter (fun node -> if kind = Images then IO.File.Delete(IO.Path.Combine(node.Data, "voter.json")))
-            | _ -> ())
+
+        task {
+            for taken in Option.toList copy do
+                do! whileOffline taken.Site _.StopAsync() (restore taken)
+                // No later step may keep the other sites from answering.
+                if wanted = Images || taken.Epoch <> oracle.LatestEpoch then do! fleet.Sleep 5.0
+        }
 
     /// `mayWipe`: no other step is under way.
     member _.Rebuild(site: Site, mayWipe: unit -> bool) =

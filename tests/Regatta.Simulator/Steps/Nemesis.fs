@@ -89,13 +89,6 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
                                   if node.IsRunning then interrupt node (node.StopAsync()) 0 ]
         }
 
-    /// No later step may keep the other sites from telling the nodes that their images are old.
-    let restoreDisks (kind: CopyKind) (site: Site) : Task =
-        task {
-            do! disks.Restore(site, (if isIdle () then kind else Directories))
-            if kind = Images then do! fleet.Sleep 5.0
-        }
-
     /// The change of the catalogue that a command has just made through a site.
     let catalogueChange (site: Site) (began: float) =
         let changes = lineage.SegmentsOf Catalogue.name |> Seq.map _.Last |> Seq.sortBy _.At
@@ -203,7 +196,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Distrust target -> at target (fun site -> refuse site $"access revoke group:{site.Name} *")
         | Limit target -> at target (fun site -> refuse site $"limit set site-tables {site.Name} {Layout.kept} --yes")
         | CopyDisks -> at Leader disks.Copy
-        | RestoreDisks kind -> at Leader (restoreDisks kind)
+        | RestoreDisks kind -> at Leader (fun _ -> disks.Restore(kind, isIdle ()))
         | Backup target -> at target (fun site -> run site $"backup create {backups}")
         | Restore -> at Leader (fun _ -> restore ())
         | Recreate -> at Leader recreate

@@ -79,9 +79,7 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                   for other in adviceIn leaders advice.At outcome.Errors do
                       if advice.IsLastResort || not other.IsLastResort then (if other.At = advice.At then amend other.Command else other) ]
 
-            if outcome.Errors.Contains "use a different --bump-revision" then
-                do! follow leaders 0 (amend $" --bump-revision {random.Next(2, 1000)}")
-            elif outcome.Code <> 0 && retries > 0 && not next.IsEmpty then
+            if outcome.Code <> 0 && retries > 0 && not next.IsEmpty then
                 do! follow leaders (retries - 1) (List.randomChoiceWith random next)
         }
 
