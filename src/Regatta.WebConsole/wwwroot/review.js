@@ -1,19 +1,26 @@
 // Every write goes through this dialog: it shows the difference, asks for a message, and saves by compare.
 
-import { decode, editable, shown } from './bytes.js'
+import { decode, editable, printable } from './bytes.js'
 import { button, element, modal, notice } from './page.js'
-import { noteSave } from './rollout.js'
+import { recordSave } from './rollout.js'
 import { size } from './text.js'
 
-export const leasedKey = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
+export const leasedKeyMessage = 'This key has a lease, so it cannot be edited here: saving it would stop it from expiring.'
 
 // 340 characters are at most 1,020 bytes; the limit is 1,024.
+/** @param {string} placeholder @param {string} [value] */
 export const messageInput = (placeholder, value) => element('input', { value, maxlength: 340, autofocus: true, placeholder })
 
-/** Shows how two values differ. A missing value means that the key does not exist. */
-export async function difference(before, after) {
+/**
+ * Shows how two values differ. A missing value means that the key does not exist.
+ * @param {Bytes} [before]
+ * @param {Bytes} [after]
+ * @returns {Promise<DiffView>}
+ */
+export async function diffView(before, after) {
   const [old, next] = [before, after].map(value => editable(value ?? ''))
   if (!old || !next) {
+    /** @param {Bytes} [value] */
     const describe = value => typeof value === 'string' ? size(value.length) : 'no key'
     return { node: element('p', { class: 'code empty' }, `Binary data: ${describe(before)} → ${describe(after)}`), close() {} }
   }
@@ -23,24 +30,24 @@ export async function difference(before, after) {
 }
 
 /**
- * @param base The record that the user has seen; null: no such key.
- * @param value Null deletes the key.
- * @param revision Set for a revert: the revision that has this value.
+ * @param {TableClient} table
+ * @param {PendingWrite} write
  * @returns The key's new record, null if it was deleted, or undefined if the user has cancelled.
  */
 export async function review(table, { verb, key, base, value, revision, warning, message = '' }) {
-  const caution = notice('late')
+  const warningNotice = notice('late')
   const problem = notice('bad')
   const area = element('div')
-  const lease = element('p', { class: 'notice late' }, leasedKey)
+  const lease = element('p', { class: 'notice late' }, leasedKeyMessage)
   const text = messageInput('Why are you making this change?', message)
   const cancel = button('Cancel', () => dialog.close())
   const submit = element('button', { class: value === null ? 'danger' : 'primary' }, warning ? `${verb} anyway` : verb)
-  let view, saved
+  /** @type {DiffView} */ let view
+  /** @type {KeyRecord | null} */ let saved
 
   async function compare() {
     view?.close()
-    view = await difference(base?.value, value)
+    view = await diffView(base?.value, value)
     area.replaceChildren(view.node)
     lease.hidden = !base?.lease || value === null || !!revision
     submit.disabled = !lease.hidden
@@ -49,12 +56,13 @@ export async function review(table, { verb, key, base, value, revision, warning,
   async function save() {
     submit.disabled = cancel.disabled = true
     try {
-      const why = text.value.trim()
-      const { succeeded, record } = await (revision ? table.revert(key, base, revision, why) : table.swap(key, base, value, why))
+      const trimmedMessage = text.value.trim()
+      const { succeeded, record } =
+        await (revision ? table.revert(key, base, revision, trimmedMessage) : table.swap(key, base, value, trimmedMessage))
       // The value may be there already, from an earlier attempt whose reply was lost.
       if (succeeded || (record?.value ?? null) === value) {
         saved = record
-        if (record) noteSave(table, record.modRevision)
+        if (record) recordSave(table, record.modRevision)
         return dialog.close()
       }
       const conflict = !record ? 'was deleted in the meantime' : base ? `was changed in revision ${record.modRevision}` : 'already exists'
@@ -72,9 +80,9 @@ export async function review(table, { verb, key, base, value, revision, warning,
     cancel.focus()
   }
 
-  caution.show(warning)
+  warningNotice.show(warning)
   await compare()
-  const dialog = modal(`${verb} ${shown(key)}`, save, caution.node, problem.node, area, lease,
+  const dialog = modal(`${verb} ${printable(key)}`, save, warningNotice.node, problem.node, area, lease,
     element('label', {}, 'Message (optional)', text), element('div', { class: 'bar end' }, cancel, submit))
   dialog.addEventListener('cancel', event => cancel.disabled && event.preventDefault())
   await new Promise(resolve => dialog.addEventListener('close', resolve))
