@@ -368,7 +368,7 @@ let private farGossip =
                 site.Link.Delay(TimeSpan.FromSeconds 2.5)
                 site.Reconnect()
 
-            do! fleet.Logs "Site role is Follower after Hear"
+            do! fleet.Logs "Site role is Follower after EpochAnnounced"
         })
 
 let private farEdge =

@@ -12,7 +12,7 @@ let private first, forced, appointed, foreign = SiteEpoch(), SiteEpoch(5L, me, m
 
 let private apply (siteEvent: SiteEvent) (site: SiteState) = site.Step(siteEvent).ToTuple() |> fst
 let private siteIn epoch = SiteState(me, true, Nullable()) |> apply (SiteEvent.Restart epoch)
-let private told epoch = apply (SiteEvent.Hear(epoch, ImmutableArray.Empty))
+let private told epoch = apply (SiteEvent.EpochAnnounced(epoch, ImmutableArray.Empty))
 let private leader, follower = siteIn first, siteIn foreign
 let private rebuilt = SiteState(me, false, Nullable first) |> apply (SiteEvent.Restart first)
 

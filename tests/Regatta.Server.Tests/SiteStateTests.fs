@@ -18,7 +18,7 @@ type private Input = SiteState -> SiteEvent
 
 let private just (happened: SiteEvent) : Input = fun _ -> happened
 let private apply applied : Input = fun state -> state.EventOf applied
-let private hearAt (addresses: Uri list) heard = just (SiteEvent.Hear(heard, ImmutableArray.CreateRange addresses))
+let private hearAt (addresses: Uri list) heard = just (SiteEvent.EpochAnnounced(heard, ImmutableArray.CreateRange addresses))
 let private hear heard = hearAt [] heard
 let private restart: Input = fun state -> SiteEvent.Restart state.Own
 let private follow followed = just (SiteEvent.Follow(followed, true, true))

@@ -45,7 +45,7 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
     /// Builds the event that gives <see cref="SiteState"/> an announced epoch and the addresses of its leader site. The announcement must
     /// already have been verified.
     /// </summary>
-    public static SiteEvent.Hear EventOf(Meeting announcement) => new(
+    public static SiteEvent.EpochAnnounced EventOf(Meeting announcement) => new(
         CommandMessages.Read(announcement.Epoch),
         [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? url) ? url : null).OfType<Uri>()]);
 

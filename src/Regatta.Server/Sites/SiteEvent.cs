@@ -25,7 +25,7 @@ internal abstract record SiteEvent
 
     /// <summary>Another node has announced an epoch, and this node has accepted the announcement.</summary>
     /// <param name="Addresses">Replication URLs of that epoch's leader site. Empty if unknown.</param>
-    public sealed record Hear(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
+    public sealed record EpochAnnounced(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
 
     /// <summary>The node has chosen its upstream: a relay, or null for the leader site.</summary>
     public sealed record Choose(NamedSite? Relay) : SiteEvent;

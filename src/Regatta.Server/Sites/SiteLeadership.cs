@@ -123,8 +123,9 @@ internal sealed partial class SiteLeadership
         _state = next;
         if (effects.HasFlag(SiteEffects.Log))
         {
-            LogLevel level = happened is SiteEvent.Hear ? LogLevel.Warning : LogLevel.Information;
-            (string action, SiteEpoch epoch) = (happened.GetType().Name, happened is SiteEvent.Hear ? next.Latest : next.Own);
+            LogLevel level = happened is SiteEvent.EpochAnnounced ? LogLevel.Warning : LogLevel.Information;
+            (string action, SiteEpoch epoch) =
+                (happened.GetType().Name, happened is SiteEvent.EpochAnnounced ? next.Latest : next.Own);
             LogRoleChanged(level, action, next.Role, epoch.Number, epoch.Site, epoch.By);
         }
 

@@ -69,7 +69,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     public bool HasUpstreamHandedOver =>
         Upstream is { IsChosen: true, Relay: null } && Latest != Upstream.Epoch && Latest.By == Upstream.Epoch.Site;
 
-    private SiteEvent.Hear Heard { get; init; } = new(default, []);
+    private SiteEvent.EpochAnnounced Heard { get; init; } = new(default, []);
 
     /// <summary>Whether an epoch's number is in the range that nodes accept when they announce epochs to each other.</summary>
     public static bool IsAnnounceable(SiteEpoch epoch) => epoch.Number is > 0 and <= MostNumber;
@@ -114,7 +114,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
         SiteEvent.Appoint(var own) => Enter(own),
         SiteEvent.Promote(var own) => Enter(own),
         SiteEvent.PullCatalogue(var own) => Enter(own),
-        SiteEvent.Hear heard => Hear(heard),
+        SiteEvent.EpochAnnounced heard => Hear(heard),
 
         SiteEvent.Choose(var relay) =>
             Pull(Upstream with { IsChosen = true, Relay = relay }, SiteEffects.Reconnect | SiteEffects.CheckReach),
@@ -137,7 +137,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
         return (this with { Role = role, Own = own, Latest = latest }, SiteEffects.Log | SiteEffects.Wake);
     }
 
-    private (SiteState, SiteEffects) Hear(SiteEvent.Hear heard)
+    private (SiteState, SiteEffects) Hear(SiteEvent.EpochAnnounced heard)
     {
         if (heard.Epoch < Latest || !IsAnnounceable(heard.Epoch))
             return (this, SiteEffects.None);

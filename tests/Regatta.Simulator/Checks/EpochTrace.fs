@@ -79,7 +79,7 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
     let logged (message: LoggedMessage) =
         let field name = (message.Fields |> Seq.find (fun one -> one.Key = name)).Value
 
-        if message.Name = "SiteLeadership.RoleChanged" && "Hear".Equals(field "Action") then
+        if message.Name = "SiteLeadership.RoleChanged" && "EpochAnnounced".Equals(field "Action") then
             heard.Add((message.Node.Site, SiteEpoch(unbox (field "Epoch"), unbox (field "Site"), unbox (field "By")))) |> ignore
 
     do
