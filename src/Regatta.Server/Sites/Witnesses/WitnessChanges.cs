@@ -18,7 +18,7 @@ namespace Regatta.Server.Sites.Witnesses;
 /// </remarks>
 internal sealed partial class WitnessChanges(
     SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, TableCatalogue catalogue, ServerOptions options, TimeProvider time,
-    ILogger<WitnessChanges> logger)
+    WriteGate gate, ILogger<WitnessChanges> logger)
 {
     /// <summary>Describes what the ongoing change of witnesses is waiting for. Null if no change is in progress.</summary>
     public string? Waiting =>
@@ -51,7 +51,8 @@ internal sealed partial class WitnessChanges(
     private async Task<TimeSpan> AdvanceAsync(NextChange next, CancellationToken stopping)
     {
         next.Of(catalogue.Group);
-        if (!leadership.Leads || lease.Witnesses is null)
+        // On old disks, a change would fork the catalogue from the newer copy that the operator might want to keep.
+        if (!gate.HasPassedStartup || lease.Witnesses is null)
             return Timeout.InfiniteTimeSpan;
         (WitnessSet Set, long Written) present = lease.Record;
         if (catalogue.Group.LeaderNodeId != options.RaftNodeId || renewal.Poll is not { Quorum: not null } poll
