@@ -58,9 +58,9 @@ internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, Time
         string? reason = same.Select(static table => table.Following.Reason).FirstOrDefault(static text => text.Length > 0);
         HealthFinding finding = Findings.Of(kind, $"replication of {subject} {state}{(reason is null ? "" : ": " + reason)}");
 
-        // Name no table if the catalogue itself has diverged from the leader site, because the usual repair for a diverged table, `regatta
-        // table adopt`, does not work then.
-        finding.Table = kind == Kind.Diverged && named.Length < same.Count() ? "" : named.FirstOrDefault()?.Name ?? "";
+        // `regatta table adopt` repairs neither the catalogue nor a table that is only ahead of the leader site's. Name no table then.
+        bool needsPromotion = same.Key == State.LeaderBehind || (same.Key == State.Fenced && named.Length < same.Count());
+        finding.Table = needsPromotion ? "" : named.FirstOrDefault()?.Name ?? "";
         return finding;
     }
 
