@@ -100,5 +100,6 @@ let tests =
           Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" (passAll "liveness"))
           Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
           Tier.medium (testCase "plans that once broke a repair have no findings" (passAll "repairs"))
+          Tier.medium (testCase "plans that once broke a recovery have no findings" (passAll "recoveries"))
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
           Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]

@@ -2,6 +2,7 @@
 module Regatta.Simulator.Run
 
 open System
+open System.Diagnostics
 open System.Threading.Tasks
 open Regatta.Chaos.Operators
 open Regatta.Testing.Simulation
@@ -70,12 +71,25 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         lostWrites.GrantExemptions()
         journal.RunDeferred()
         if agrees.Value then lostWrites.Check(Answers.writes fleet models)
-        Answers.check fleet oracle votes models
+        Answers.check fleet oracle votes models nemesis.Revocations
     }
+
+/// NextChange reports a wait that only its poll has ended.
+let private failOnMissedSignals (journal: Journal) =
+    let listener = new ActivityListener(ShouldListenTo = fun source -> source.Name = "Regatta.MissedSignals")
+
+    listener.Sample <-
+        SampleActivity<ActivityContext>(fun options ->
+            journal.Fail("missed signal", $"at %.3f{journal.Seconds} s a poll finds that the condition of {options.Name} holds")
+            ActivitySamplingResult.None)
+
+    ActivitySource.AddActivityListener listener
+    listener
 
 let play (verbosity: Verbosity) (plan: Plan) =
     let world = World plan.Seed
     let journal = Journal(world, verbosity <> Quiet)
+    use _listener = failOnMissedSignals journal
     if verbosity <> Quiet then PlanFile.lines plan |> List.iter (printfn "%s")
     if verbosity = Trace then world.Scheduler.Tracer <- Action<string> Console.WriteLine
 

@@ -6,15 +6,16 @@ open Regatta.Chaos.Operators
 /// While a table has two histories, revisions do not say which of two answers is later.
 let private forkLimits = [ TwoLeaderSites; ClockBehind ]
 
+let private answerAt (entry: Entry) table revision =
+    { Table = table; Revision = revision; Began = float entry.During.Began / 1e6; Ended = float entry.During.Ended / 1e6; Source = entry.By }
+
 let private answerOf (entry: Entry) =
     match entry.Event with
     | Written(table, revision, _, _)
     | Locked(table, revision)
     | ReadGlobally(table, revision)
     | Listed(table, { Revision = revision })
-    | Cached(table, { Revision = revision }) ->
-        let began, ended = float entry.During.Began / 1e6, float entry.During.Ended / 1e6
-        Some { Table = table; Revision = revision; Began = began; Ended = ended; Source = entry.By }
+    | Cached(table, { Revision = revision }) -> Some(answerAt entry table revision)
     | _ -> None
 
 let private select (fleet: Fleet) (models: ModelClients) (isEvent: Event -> bool) (isRequest: Regatta.Spec.Request -> bool) =
@@ -23,15 +24,33 @@ let private select (fleet: Fleet) (models: ModelClients) (isEvent: Event -> bool
 
 let writes fleet models = select fleet models _.IsWritten _.IsWrite
 
-/// Runs the checks of the chaos suite. They get no `Split` event, which would excuse all answers until the sites agree.
-let private checkHistory (fleet: Fleet) =
+/// Returns the revocations that must last. Trusted sites repeat those that a forced promotion has lost, but other sites cannot.
+let private lastingRevocations (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) list) =
     let exemptions = fleet.Journal.Exemptions
+
+    for _, change in revocations |> List.filter (fun (_, change) -> exemptions.Covers([ AsynchronousReplication ], change)) do
+        for node in fleet.Nodes |> Seq.filter (fun node -> node.Site.UsesTls && not (fleet.PlanOf(node.Site).MayLead)) do
+            let seconds = change.Ended, oracle.AgreementAfter change.Ended
+            exemptions.Grant(AsynchronousReplication, change.Table, (change.Revision, change.Revision), seconds, $"guest of {node.Name}")
+
+    revocations |> List.filter (fun (_, change) -> not (exemptions.Covers([ OlderDisks ], change)))
+
+/// Runs the checks of the chaos suite. They get no `Split` event, which would excuse all answers until the sites agree.
+let private checkHistory (fleet: Fleet) (revocations: (string * Answer) list) =
+    let exemptions = fleet.Journal.Exemptions
+
+    for owner, change in revocations do
+        fleet.Journal.History.Add("operator", int64 (change.Began * 1e6), Revoked owner)
+
+    let isLostFor (entry: Entry) (owner: string) (revoked: string, change: Answer) =
+        revoked = owner && exemptions.Covers([ AsynchronousReplication ], answerAt entry change.Table change.Revision)
 
     let judged (entry: Entry) =
         match entry.Event, answerOf entry with
         // It need not be above any earlier revision, but later ones must be above it.
         | (Written _ | Locked _), Some answer when exemptions.Covers(forkLimits, answer) -> Some { entry with During.Began = 0L }
         | SessionRead(table, written, _), _ when exemptions.Covers(forkLimits, fleet.SessionWrites[(table, written)]) -> None
+        | TokenUsed(_, owner, true), _ when List.exists (isLostFor entry owner) revocations -> None
         | _, answer ->
             Option.iter exemptions.Count answer
             Some entry
@@ -49,7 +68,7 @@ let private checkSessions (journal: Journal) (lineage: Lineage) (models: ModelCl
                 if not (lineage.Find(later.Table, later.Revision) |> Option.exists continues) then
                     journal.Fail("sessions", $"{later.Source} at %.3f{later.Began} s lacks revision {earlier.Revision}, and was not told")
 
-let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) =
+let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) (revocations: (string * Answer) list) =
     let journal, writes = fleet.Journal, writes fleet models
     let commitOf (answer: Answer) = oracle.Lineage.Find(answer.Table, answer.Revision)
     let committed = [ for write in writes do for commit in Option.toList (commitOf write) -> write, commit ]
@@ -73,4 +92,4 @@ let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) 
 
     models.Check()
     checkSessions journal oracle.Lineage models
-    checkHistory fleet
+    checkHistory fleet (lastingRevocations fleet oracle revocations)

@@ -49,7 +49,8 @@ let private detour (fleet: Fleet) (oracle: Oracle) (site: Site) =
 let private disagreement (fleet: Fleet) (oracle: Oracle) =
     task {
         let leader = oracle.Leader
-        let options () = Calls.timed fleet.World.Clock 10.0 fleet.Tokens.Admin
+        let timeout = min 10.0 (2.0 + 4.0 * (fleet.Sites |> List.sumBy (fun site -> oracle.RoundTrip(site, leader))))
+        let options () = Calls.timed fleet.World.Clock timeout fleet.Tokens.Admin
 
         let write (site: Site) =
             task {
@@ -64,7 +65,7 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
         let! refusals = Task.WhenAll(List.map write fleet.Sites)
         let positions = [ for struct (name, store) in leader.Nodes[0].Tables -> name, store.Applied ]
         let nodes = leader :: fleet.Sites |> Seq.distinct |> Seq.collect _.Nodes
-        let! lagging = fleet.Await(4.0, fun () -> Task.FromResult(Seq.tryPick (lag positions) nodes))
+        let! lagging = fleet.Await((if Array.exists Option.isSome refusals then 0.0 else 4.0), fun () -> Task.FromResult(Seq.tryPick (lag positions) nodes))
         let listing = V1Ext.Site.SiteClient(fleet.EndpointOf(leader.Nodes[0]).V1)
         let! listed = Calls.attempt (fun () -> listing.SitesAsync(V1Ext.SitesRequest(), options ()).ResponseAsync)
 
@@ -85,10 +86,13 @@ let private timeForSnapshots (fleet: Fleet) (leader: Site) =
     2.0 * farthest.TotalSeconds * float tables
 
 /// An operator's repair would hide a recovery that does not end by itself. So the advice must have a cause.
-let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice) =
+let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice, outcome: CommandOutcome) =
     let isWitnessLost = oracle.HasIncident [ SiteRecovered; SiteRebuilt; DisksRestored; RightsRevoked ]
     let mayHavePromised = oracle.HasIncident [ ForcedPromotion ] && fleet.Journal.Reached.Contains "vote granted"
     fleet.Journal.Reach "advice followed"
+
+    if outcome.Errors.Contains "there is nothing to adopt" then
+        fleet.Journal.Fail("advice", $"{advice.At} refuses `regatta {advice.Command}`, which it has advised")
 
     if not isWitnessLost && (advice.Command.Contains "--without-witnesses" || not (mayHavePromised || oracle.HasIncident [ RivalEpochs ])) then
         fleet.Journal.Fail("advice", $"no site has lost a disk or a right, but {advice.At} is told to run `regatta {advice.Command}`")
@@ -184,12 +188,8 @@ let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) lis
                     })
 
         // All nodes have the leader site's catalogue, so they need no more time.
-        for owner, revocation in revocations do
+        for owner, _ in revocations do
             for node in fleet.Endpoints do
                 let! isAccepted = Calls.attempt (fun () -> Tokens.isAccepted node (Map(fleet.Tokens.Guests)[owner]))
                 history.Add(node.Name, history.Now, TokenAtEnd(node.Site, owner, (isAccepted = Some true)))
-
-            fleet.Journal.Defer(fun () ->
-                if not (fleet.Journal.Exemptions.Covers([ OlderDisks ], revocation)) then
-                    history.Add("operator", int64 (revocation.Began * 1e6), Revoked owner))
     }

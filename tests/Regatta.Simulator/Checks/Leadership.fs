@@ -102,7 +102,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
 
         if commit.Table = Layout.kept then
             if commit.IsBreak then Option.iter (checkBreak commit) commit.Parent
-            elif isForced then journal.Fail("revisions", $"{commit.Table} enters a forced epoch without a history break")
+            elif isForced && not (commit.Parent |> Option.exists _.IsBreak) then journal.Fail("revisions", $"{commit.Table} enters a forced epoch without a history break")
 
     /// A site that has heard of a forced epoch must not take writes that this epoch has given up.
     let checkSpread (node: Node) (entry: AppliedEntry) =

@@ -87,6 +87,7 @@ type Swarm(seed: int) =
               [ Cut(successor, Leader, link), 1000; Force successor, 9000 ]
               [ StallTable(successor, 3), 2000; Force successor, 8000 ]
               [ Rebuild successor, random.Next 1500; Failover(loss (), successor), pause () ]
+              [ Partition(Standby 1, link, 12), 0; oneOf [ Force(Standby 0); Promote(Standby 0) ], 6000; Force(Standby 1), pause () ]
               lag @ paced [ Failover(loss (), Standby 0) ]
               paced [ Force successor; oneOf [ Force(standby ()); Promote(standby ()); Failover(loss (), standby ()) ] ] ]
 
@@ -107,6 +108,8 @@ type Swarm(seed: int) =
 
         oneOf
             [ single [ Recover(Leader, node); Recover(site (), node); Rebuild(Follower(any ())) ]
+              [ Partition(Leader, state (), 18), 0; Force(standby ()), 6000; Recover(Former, node), 12_000 ]
+              [ Isolate(Leader, node, 12), 1500; Promote(standby ()), 3000; Recover(Former, node), pause () ]
               [ Isolate(Leader, node, 6), random.Next(1000, 4000); Recover(Leader, node), random.Next 12_000 ] ]
 
     let oldDisks () =
@@ -164,11 +167,11 @@ type Swarm(seed: int) =
           15, (fun () -> single [ Chores(site ()); Chores(site ()); Join; Rehearse Leader; Inspect(site (), inspection ()) ])
           10, relayFaults
           20, diskFaults
-          15, formerLeaderReturns
+          20, formerLeaderReturns
           25, incident hasWitnesses handover
           30, incident hasWitnesses failover
-          25, incident hasWitnesses siteRecovery
-          25, incident false oldDisks
+          30, incident hasWitnesses siteRecovery
+          35, incident false oldDisks
           (if hasWitnesses then 70 else 0), incident hasWitnesses witnessFaults ]
 
     /// Adds a team's steps. The episodes begin at any point among them, so that some releases meet no fault.

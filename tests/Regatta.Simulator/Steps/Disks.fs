@@ -88,11 +88,11 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
                 hasAsked.Value <- true)
 
         lineage.Committed.Add(fun (_, entry, commit) ->
-            let isOwn = commit.Origin = site && commit.Table = Layout.kept && entry.Proposed.TotalSeconds > restoredAt
+            let isOwn = commit.Origin = site && entry.Proposed.TotalSeconds > restoredAt
             let isSameRestore = lastRestoreAt = restoredAt
 
             if isOwn && isSameRestore && commit.Epoch = epoch && (hasAsked.Value || not (answering ()).IsEmpty) then
-                journal.Fail("old disks", $"{site.Name} writes revision {commit.Revision}, although {ahead.Head.Name} has newer data"))
+                journal.Fail("old disks", $"{site.Name} writes revision {commit.Revision} of {commit.Table}, although {ahead.Head.Name} has newer data"))
 
     /// Starts a node, unless its disk is being replaced or was left out of a recovery.
     member _.Start(node: Node) = start node

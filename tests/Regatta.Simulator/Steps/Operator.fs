@@ -28,7 +28,8 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
     static let extraOption = Regex @"(add|with) (?<option>--(skip-sites|give-up-tables) [\w,@-]+)"
 
     let advisedSince = Dictionary<Advice, float>()
-    let followed = Event<Advice>()
+    let tried = HashSet<Advice>()
+    let followed = Event<Advice * CommandOutcome>()
 
     let status (site: string) =
         task {
@@ -66,8 +67,8 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
     /// Runs a command, and then what its error advises.
     let rec follow (leaders: string list) (retries: int) (advice: Advice) : Task =
         task {
-            followed.Trigger advice
             let! outcome = run advice.At $"{advice.Command} --yes"
+            followed.Trigger(advice, outcome)
             let optionsOf command = [ for option in Regex.Matches(command, @" (--\S+)( [^-]\S*)?") -> option.Groups[1].Value, option.Value ]
 
             let amend (addition: string) =
@@ -110,10 +111,12 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                 do! run leader command :> Task
 
             if not due.IsEmpty then
-                let chosen = List.randomChoiceWith random due
+                let chosen = due |> List.distinct |> List.randomShuffleWith random |> List.minBy tried.Contains
+                tried.Add chosen |> ignore
                 do! follow leaders 3 { chosen with IsLastResort = hasLasted lossTimeout chosen }
         }
 
     member operator.CloseIncident() =
         operator.Undo.Clear()
         advisedSince.Clear()
+        tried.Clear()
