@@ -26,7 +26,7 @@ namespace Regatta.Server.Sites;
 //
 // Before the commit, a crash loses only time: the operator repeats the command, or the node finds the same cause at its next start.
 // After it, any node finishes the recovery from the record. Other sites hear of a new epoch, quarantine the writes that its leader site
-// lacks, and follow it. RecoveryDriver and TableMarkers do the I/O. The model is tla/SiteEpochs.tla.
+// lacks, and follow it. RecoveryDriver and TableMarkers do the I/O. The model is tla/SiteRecovery.tla.
 
 internal enum RecoveryCause
 {
