@@ -99,7 +99,8 @@ let report (plans: Plan list) (progress: Progress) =
     for limit, exempt in runs |> Seq.collect _.Exempt |> Seq.groupBy _.Key do
         printfn $"{exempt |> Seq.sumBy _.Value} answers exempt: {limit}"
 
-    printfn $"{List.sumBy _.Seconds runs} virtual seconds, {checkedShare runs}; this part took %.0f{Environment.CpuUsage.TotalTime.TotalSeconds} s of CPU"
+    printfn $"{List.sumBy _.Seconds runs} virtual seconds, {checkedShare runs}"
+    printfn $"this part took %.0f{Environment.CpuUsage.TotalTime.TotalSeconds} s of CPU"
     if not failed.IsEmpty then printfn $"""failed seeds: {String.Join(' ', failed |> Seq.map _.Seed)}"""
     if runs.Length < plans.Length then printfn $"{plans.Length - runs.Length} seeds have not run"
     printfn $"{runs.Length - failed.Length} passed, {failed.Length} failed"

@@ -58,7 +58,13 @@ type Exemptions(log: string -> unit) =
 
         if first <= last && from <= until then
             log $"EXEMPT revisions {first} to {last} of {table}, from %.3f{from} to %.3f{until} s: \"{limit.Quote}\""
-            granted.Add { Limit = limit; Table = table; Revisions = first, last; Seconds = from, until; OnlyFrom = onlyFrom }
+
+            granted.Add
+                { Limit = limit
+                  Table = table
+                  Revisions = first, last
+                  Seconds = from, until
+                  OnlyFrom = onlyFrom }
 
     /// Counts an answer that no limit excuses.
     member _.Count(answer: Answer) = answers.Add answer |> ignore

@@ -17,7 +17,9 @@ type Invocation =
       Line: string
       Exit: IEvent<CommandOutcome> }
 
-    member command.IsForcedPromotion = command.Line.StartsWith "site promote" && command.Line.Contains "--force" && command.Line.Contains "--yes"
+    member command.IsForcedPromotion =
+        command.Line.StartsWith "site promote" && command.Line.Contains "--force" && command.Line.Contains "--yes"
+
     member command.OnExit(action) = command.Exit.Add action
 
 /// Finds calls that end with "table not found" for the table that always exists, and records the revisions that sessions write.
@@ -104,13 +106,16 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.SessionWrites = sessionWrites
 
     /// A node of the plan's sites has applied an entry.
-    member val Applied = world.Applied |> Event.choose (fun (struct (node, entry)) -> if plans.ContainsKey node.Site then Some(node, entry) else None)
+    member val Applied =
+        world.Applied
+        |> Event.choose (fun (struct (node, entry)) -> if plans.ContainsKey node.Site then Some(node, entry) else None)
 
     /// A node has answered another node, of the given site.
     member val Answered =
         world.Network.Answered
         |> Event.choose (fun call ->
-            (nodesByMachine.TryFind call.Client, nodesByMachine.TryFind call.Server) ||> Option.map2 (fun client server -> client.Site, server, call))
+            (nodesByMachine.TryFind call.Client, nodesByMachine.TryFind call.Server)
+            ||> Option.map2 (fun client server -> client.Site, server, call))
 
     member _.SetDiskSpace(site: Site, space) =
         fullAt[site] <- journal.Seconds

@@ -79,7 +79,8 @@ type Journal(world: World, isVerbose: bool) =
     /// Fails the check if the answer has a problem, unless an exemption for one of these limits covers it in the end.
     member _.Judge(check: string, limits: KnownLimit list, answer: Answer, problem: string option) =
         deferredChecks.Add(fun () ->
-            if not (exemptions.Covers(limits, answer)) then problem |> Option.iter (fun text -> fail check $"at %.3f{answer.Ended} s {text}"))
+            if not (exemptions.Covers(limits, answer)) then
+                problem |> Option.iter (fun text -> fail check $"at %.3f{answer.Ended} s {text}"))
 
     member _.RunDeferred() = Seq.append deferredGrants deferredChecks |> Seq.iter (fun action -> action ())
     member _.Log line = log line

@@ -26,7 +26,11 @@ type Commit =
     member commit.Ancestry = Some commit |> Seq.unfold (Option.map (fun next -> next, next.Parent))
 
     member commit.AsAnswer: Answer =
-        { Table = commit.Table; Revision = commit.Revision; Began = commit.At; Ended = commit.At; Source = commit.Origin.Name }
+        { Table = commit.Table
+          Revision = commit.Revision
+          Began = commit.At
+          Ended = commit.At
+          Source = commit.Origin.Name }
 
 /// Commits that follow each other in one epoch, without a history break.
 [<ReferenceEquality>]
@@ -44,7 +48,13 @@ type Lineage(fleet: Fleet) =
         let table, state = Catalogue.nameOf entry, entry.Store.Applied
 
         if state.Revision > entry.Before.Revision && (find table state).IsNone then
-            let commit = { Table = table; State = state; Parent = find table entry.Before; Origin = node.Site; At = fleet.Journal.Seconds }
+            let commit =
+                { Table = table
+                  State = state
+                  Parent = find table entry.Before
+                  Origin = node.Site
+                  At = fleet.Journal.Seconds }
+
             commits[struct (table, state.Chain)] <- commit
             byRevision[struct (table, state.Revision)] <- commit
 
@@ -65,7 +75,8 @@ type Lineage(fleet: Fleet) =
     member all.SegmentsOf(table: string) = all.Segments |> Seq.filter (fun segment -> segment.First.Table = table)
 
     /// The catalogue's commits that begin an epoch, oldest first.
-    member all.Promotions = all.SegmentsOf Catalogue.name |> Seq.map _.First |> Seq.filter (fun first -> first.Epoch <> first.ParentEpoch)
+    member all.Promotions =
+        all.SegmentsOf Catalogue.name |> Seq.map _.First |> Seq.filter (fun first -> first.Epoch <> first.ParentEpoch)
 
     /// Only the catalogue uses a revision twice. The result is then the later commit.
     member _.Find(table: string, revision: int64) = byRevision.TryFind(struct (table, revision))
@@ -74,8 +85,7 @@ type Lineage(fleet: Fleet) =
     member _.At(node: Node, table: string) = fleet.IntactTable(node, table) |> Option.bind (fun store -> find table store.Applied)
 
     /// The newest commit that any node of a site serves.
-    member all.At(site: Site, table: string) =
-        site.Nodes |> Seq.choose (fun node -> all.At(node, table)) |> Seq.sortBy _.At |> Seq.tryLast
+    member all.At(site: Site, table: string) = site.Nodes |> Seq.choose (fun node -> all.At(node, table)) |> Seq.sortBy _.At |> Seq.tryLast
 
     /// The last revision of the leader site that a node follows.
     member all.LeaderRevision(node: Node, table: string) =

@@ -35,7 +35,10 @@ type Oracle(fleet: Fleet, lineage: Lineage) =
     let track (times: Dictionary<_, float>) key holds = (if holds then times.TryAdd(key, journal.Seconds) else times.Remove key) |> ignore
 
     let isUp (node: Node) =
-        node.IsServing && not (node.IsPaused || node.IsIsolated) && node.DiskDelay = TimeSpan.Zero && fleet.Faults.Of(node).IsEmpty
+        node.IsServing
+        && not (node.IsPaused || node.IsIsolated)
+        && node.DiskDelay = TimeSpan.Zero
+        && fleet.Faults.Of(node).IsEmpty
 
     let sample () =
         for site in fleet.Sites do

@@ -15,16 +15,29 @@ let private option name (description: string) (defaultValue: 'a) =
 
 let private seed = option "--seed" "The seed, or the first one. 0: that of the plan, or else 1." 0
 let private seeds = option "--seeds" "How many seeds to run. A single one is shrunk if it has a finding." 1
-let private fixedPlan = option "--plan" "A file with a plan, or the seed of one. The seeds then decide only the order of work." ""
-let private having = option "--having" "With --seeds: only the plans with one of these words, such as Witnesses,RestoreDisks." ""
+
+let private fixedPlan =
+    option "--plan" "A file with a plan, or the seed of one. The seeds then decide only the order of work." ""
+
+let private having =
+    option "--having" "With --seeds: only the plans with one of these words, such as Witnesses,RestoreDisks." ""
+
 let private liveness = option "--liveness" "Heal only a core of nodes, keep all other faults, and check G12 and G13." false
 let private logs = option "--logs" "Print the plan, the commands, the nodes' logs and the exemptions." false
 let private trace = option "--trace" "Also print every call and every applied entry." false
 let private output = option "--output" "The directory for reports." "chaos-report/sim"
-let private until = option "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
-let private progressFile = option "--progress" "With --seeds: a file for the results. Seeds that are in it do not run again." ""
+
+let private until =
+    option "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
+
+let private progressFile =
+    option "--progress" "With --seeds: a file for the results. Seeds that are in it do not run again." ""
+
 let private failedOnly = option "--failed" "With --progress: run only the seeds that have failed." false
-let private epochs = option "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
+
+let private epochs =
+    option "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
+
 let private tree = option "--tree" "Instead of seeds, measure a tree of so many sites." 0
 let private limits = option "--limits" "Instead of seeds, print the words of known-limits.md that exemptions cite." false
 
@@ -88,7 +101,7 @@ let private runMany parsed (plans: Plan list) =
 let private execute parsed =
     if limits parsed then
         for case in FSharpType.GetUnionCases typeof<KnownLimit> do
-            printfn $"{(unbox<KnownLimit> (FSharpValue.MakeUnion(case, [||]))).Quote}"
+            printfn $"{(unbox<KnownLimit>(FSharpValue.MakeUnion(case, [||]))).Quote}"
 
         true
     elif tree parsed > 0 then

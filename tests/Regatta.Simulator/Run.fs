@@ -46,8 +46,13 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
 
         use stop = new Threading.CancellationTokenSource()
         let slowdown = if team.IsSome || plan.Has Feature.Liveness then 40 else 8
-        let applications = new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.Has Feature.Witnesses)
-        let clients = Task.WhenAll(models.Start stop.Token, fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease fleet lineage stop.Token))
+
+        let applications =
+            new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown, plan.Has Feature.Witnesses)
+
+        let clients =
+            Task.WhenAll(models.Start stop.Token, fleet.Repeat(1.0, stop.Token, LeaseClient.holdLease fleet lineage stop.Token))
+
         let probes = if plan.Has Feature.Liveness then Some(Liveness.Probes(fleet, oracle)) else None
         if probes.IsSome then do! fleet.Sleep 1.0
 

@@ -12,7 +12,7 @@ public sealed class World
 {
     internal const string Loopback = "127.0.0.1";
 
-    private static readonly TimeSpan StopLimit = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan StopTimeout = TimeSpan.FromMinutes(1);
 
     private readonly List<Site> _sites = [];
 
@@ -88,7 +88,7 @@ public sealed class World
         {
             try
             {
-                Scheduler.Run(Task.WhenAll(_sites.Select(static site => site.KillAsync())), StopLimit);
+                Scheduler.Run(Task.WhenAll(_sites.Select(static site => site.KillAsync())), StopTimeout);
             }
             finally
             {

@@ -7,7 +7,11 @@ open Regatta.Chaos.Operators
 let private forkLimits = [ TwoLeaderSites; ClockBehind ]
 
 let private answerAt (entry: Entry) table revision =
-    { Table = table; Revision = revision; Began = float entry.During.Began / 1e6; Ended = float entry.During.Ended / 1e6; Source = entry.By }
+    { Table = table
+      Revision = revision
+      Began = float entry.During.Began / 1e6
+      Ended = float entry.During.Ended / 1e6
+      Source = entry.By }
 
 let private answerOf (entry: Entry) =
     match entry.Event with
@@ -71,14 +75,21 @@ let private checkSessions (journal: Journal) (lineage: Lineage) (models: ModelCl
 let check (fleet: Fleet) (oracle: Oracle) (votes: Votes) (models: ModelClients) (revocations: (string * Answer) list) =
     let journal, writes = fleet.Journal, writes fleet models
     let commitOf (answer: Answer) = oracle.Lineage.Find(answer.Table, answer.Revision)
-    let committed = [ for write in writes do for commit in Option.toList (commitOf write) -> write, commit ]
+
+    let committed =
+        [ for write in writes do
+              for commit in Option.toList (commitOf write) -> write, commit ]
 
     /// No write that was acknowledged before `due` has a higher revision or a later epoch.
     let checkRecent (check: string) (due: float) (answer: Answer) =
         if not (journal.Exemptions.Covers(forkLimits, answer)) then
             for own in Option.toList (commitOf answer) do
                 for write, commit in committed do
-                    if write.Ended < due && (write.Revision > own.Revision || commit.Epoch.CompareTo own.Epoch > 0) && write.Table = own.Table then
+                    if
+                        write.Ended < due
+                        && (write.Revision > own.Revision || commit.Epoch.CompareTo own.Epoch > 0)
+                        && write.Table = own.Table
+                    then
                         let missed = $"revision {write.Revision}, of {write.Source} at %.3f{write.Ended} s"
                         journal.Fail(check, $"{answer.Source} at %.3f{answer.Began} s gets revision {own.Revision}, after {missed}")
 

@@ -9,7 +9,7 @@ open Regatta.Protocol
 open Regatta.Testing.Simulation
 
 /// In seconds.
-let private bound = 60.0
+let private convergenceTimeout = 60.0
 
 /// Why a node does not follow the leader site, whose tables were at these positions a moment ago.
 let private lag (positions: (string * AppliedState) list) (node: Node) =
@@ -65,7 +65,13 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
         let! refusals = Task.WhenAll(List.map write fleet.Sites)
         let positions = [ for struct (name, store) in leader.Nodes[0].Tables -> name, store.Applied ]
         let nodes = leader :: fleet.Sites |> Seq.distinct |> Seq.collect _.Nodes
-        let! lagging = fleet.Await((if Array.exists Option.isSome refusals then 0.0 else 4.0), fun () -> Task.FromResult(Seq.tryPick (lag positions) nodes))
+
+        let! lagging =
+            fleet.Await(
+                (if Array.exists Option.isSome refusals then 0.0 else 4.0),
+                fun () -> Task.FromResult(Seq.tryPick (lag positions) nodes)
+            )
+
         let listing = V1Ext.Site.SiteClient(fleet.EndpointOf(leader.Nodes[0]).V1)
         let! listed = Calls.attempt (fun () -> listing.SitesAsync(V1Ext.SitesRequest(), options ()).ResponseAsync)
 
@@ -94,7 +100,10 @@ let checkAdvice (fleet: Fleet) (oracle: Oracle) (advice: Advice, outcome: Comman
     if outcome.Errors.Contains "there is nothing to adopt" then
         fleet.Journal.Fail("advice", $"{advice.At} refuses `regatta {advice.Command}`, which it has advised")
 
-    if not isWitnessLost && (advice.Command.Contains "--without-witnesses" || not (mayHavePromised || oracle.HasIncident [ RivalEpochs ])) then
+    if
+        not isWitnessLost
+        && (advice.Command.Contains "--without-witnesses" || not (mayHavePromised || oracle.HasIncident [ RivalEpochs ]))
+    then
         fleet.Journal.Fail("advice", $"no site has lost a disk or a right, but {advice.At} is told to run `regatta {advice.Command}`")
 
 let private nameWitnesses (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) =
@@ -115,7 +124,10 @@ let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operato
             do! nemesis.UndoUnrepairable()
             if operator.Undo.Count > 0 then do! operator.Repair()
             let! problem = disagreement fleet oracle
-            let! hasAdvice = if problem.IsNone && journal.Steps.Count > 0 then operator.HasAdvice oracle.Leader.Name else Task.FromResult false
+
+            let! hasAdvice =
+                if problem.IsNone && journal.Steps.Count > 0 then operator.HasAdvice oracle.Leader.Name else Task.FromResult false
+
             if (problem.IsSome || hasAdvice) && operator.Undo.Count = 0 then do! operator.Repair()
             return if hasAdvice then Some(oracle.Leader, "`status` still advises a repair") else problem
         }
@@ -123,13 +135,16 @@ let settle (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) (operator: Operato
     task {
         do! nemesis.Heal()
 
-        match! fleet.Await(bound + timeForSnapshots fleet oracle.Leader, attempt) with
+        match! fleet.Await(convergenceTimeout + timeForSnapshots fleet oracle.Leader, attempt) with
         | None ->
             journal.Log "AGREED"
             journal.Steps.ForEach(fun step -> step.Until <- min step.Until journal.Seconds)
             oracle.RecordAgreement()
             operator.CloseIncident()
-            if fleet.Plan.Has Feature.Witnesses && not (oracle.HadWitnesses journal.Seconds) then do! nameWitnesses fleet oracle nemesis
+
+            if fleet.Plan.Has Feature.Witnesses && not (oracle.HadWitnesses journal.Seconds) then
+                do! nameWitnesses fleet oracle nemesis
+
             return true
         | Some(site, text) ->
             let! _ = fleet.Run(site, "status --all")
@@ -152,17 +167,16 @@ let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) lis
     task {
         let history, leader = fleet.Journal.History, oracle.Leader.Nodes[0]
         let kept = fleet.Table(leader, Layout.kept).Value
-        let! lease = fleet.Await(bound, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
+        let! lease = fleet.Await(convergenceTimeout, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
 
-        lease
-        |> Option.iter (fun lease -> fleet.Journal.Fail("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
+        lease |> Option.iter (fun lease -> fleet.Journal.Fail("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
 
         /// Records what is still wrong when the time is up.
         let expect (by: string) (wrong: unit -> Task<Event option>) =
             task {
                 let! event =
                     fleet.Await(
-                        bound,
+                        convergenceTimeout,
                         fun () ->
                             task {
                                 let! answer = Calls.attempt wrong

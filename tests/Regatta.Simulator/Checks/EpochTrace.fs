@@ -45,7 +45,8 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
 
         if histories.ContainsKey now.Chain then
             // Before a forced promotion a site learns epochs from the inventories of others.
-            if now.Epoch.Number > 0L && oracle.Incidents.Contains((site, ForcedPromotion)) then heard.Add((site, now.Epoch)) |> ignore
+            if now.Epoch.Number > 0L && oracle.Incidents.Contains((site, ForcedPromotion)) then
+                heard.Add((site, now.Epoch)) |> ignore
 
             if histories[now.Chain] <> before then
                 relyOn site (fun _ -> true)

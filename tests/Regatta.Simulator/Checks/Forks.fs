@@ -35,7 +35,9 @@ type Forks(fleet: Fleet, oracle: Oracle) =
             let successor = lineage.SegmentsOf first.Table |> Seq.tryFind (fun other -> other.First.Epoch = promotion.Epoch)
             let fork = successor |> Option.bind (fun other -> other.First.Ancestry |> Seq.tryFind (HashSet last.Ancestry).Contains)
             let revisions = fork |> Option.fold (fun lowest shared -> max lowest shared.Revision) first.Revision, last.Revision
-            let grant limit = journal.Exemptions.Grant(limit, first.Table, revisions, (from, followedUntil.GetValueOrDefault(first.Epoch, 0.0)))
+
+            let grant limit =
+                journal.Exemptions.Grant(limit, first.Table, revisions, (from, followedUntil.GetValueOrDefault(first.Epoch, 0.0)))
 
             if not (oracle.HadWitnesses from) then
                 grant TwoLeaderSites

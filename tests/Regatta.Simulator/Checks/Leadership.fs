@@ -25,7 +25,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
 
     let sampled () =
         for site in fleet.Sites do
-            maxSkew <- site.Nodes |> Seq.fold (fun most node -> max most (abs node.Machine.Skew.TotalSeconds)) maxSkew
+            maxSkew <- site.Nodes |> Seq.fold (fun skew node -> max skew (abs node.Machine.Skew.TotalSeconds)) maxSkew
             if not (site.Nodes |> Seq.exists _.IsRunning) then bootedAt[site] <- journal.Seconds
 
             if oracle.Incidents.Contains((site, DisksRestored)) && bootedAt.TryFind site = Some journal.Seconds then
@@ -39,7 +39,10 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
     /// Whether the site could have known of the leader site when it proposed the entry.
     let couldKnow (site: Site) (entry: AppliedEntry) =
         let leader, booted, proposed = oracle.Leader, bootedAt.GetValueOrDefault(site, 0.0), entry.Proposed.TotalSeconds
-        let leads = if leader.Id = oracle.LatestEpoch.Site then ledSince.GetValueOrDefault(oracle.LatestEpoch, infinity) else infinity
+
+        let leads =
+            if leader.Id = oracle.LatestEpoch.Site then ledSince.GetValueOrDefault(oracle.LatestEpoch, infinity) else infinity
+
         let reachable = List.max [ leads + 1.0; oracle.UpSince leader; oracle.LinkedSince(site, leader) ]
 
         knowsSince site + 1.0 < proposed
@@ -90,7 +93,8 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
             || oracle.HasIncident [ DisksRestored ]
             || Seq.exists isRival (lineage.SegmentsOf commit.Table)
 
-        if not hasCause then journal.Fail("needless break", $"{commit.Origin.Name} breaks {commit.Table} after revision {parent.Revision}")
+        if not hasCause then
+            journal.Fail("needless break", $"{commit.Origin.Name} breaks {commit.Table} after revision {parent.Revision}")
 
     let committed (_, entry: AppliedEntry, commit: Commit) =
         let isForced = commit.Epoch.IsForced && commit.Epoch <> commit.ParentEpoch
@@ -101,8 +105,10 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
             checkWrite entry commit
 
         if commit.Table = Layout.kept then
-            if commit.IsBreak then Option.iter (checkBreak commit) commit.Parent
-            elif isForced && not (commit.Parent |> Option.exists _.IsBreak) then journal.Fail("revisions", $"{commit.Table} enters a forced epoch without a history break")
+            if commit.IsBreak then
+                Option.iter (checkBreak commit) commit.Parent
+            elif isForced && not (commit.Parent |> Option.exists _.IsBreak) then
+                journal.Fail("revisions", $"{commit.Table} enters a forced epoch without a history break")
 
     /// A site that has heard of a forced epoch must not take writes that this epoch has given up.
     let checkSpread (node: Node) (entry: AppliedEntry) =
@@ -116,12 +122,17 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
         match fleet.Table(oracle.Leader.Nodes[0], table) with
         | Some led when isLate && not (oracle.Incidents.Contains((node.Site, ForcedPromotion))) ->
             if led.Epoch = oracle.LatestEpoch && led.Applied.Incarnation = state.Incarnation && led.Break.Skips state.Revision then
-                journal.Fail("lost write spreads", $"{node.Name} takes revision {state.Revision} of {table}, which it knows may be given up")
+                journal.Fail(
+                    "lost write spreads",
+                    $"{node.Name} takes revision {state.Revision} of {table}, which it knows may be given up"
+                )
         | _ -> ()
 
     let applied (node: Node, entry: AppliedEntry) =
         let state, latest = entry.Store.Applied, oracle.LatestEpoch
-        if received.Add(struct (node.Site.Id, state.Chain)) && latest.IsForced && state.Epoch <> latest then checkSpread node entry
+
+        if received.Add(struct (node.Site.Id, state.Chain)) && latest.IsForced && state.Epoch <> latest then
+            checkSpread node entry
 
         if Catalogue.nameOf entry = Catalogue.name && state.Epoch.Site = node.Site.Id then
             ledSince.TryAdd(state.Epoch, journal.Seconds) |> ignore

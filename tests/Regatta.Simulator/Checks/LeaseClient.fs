@@ -14,7 +14,10 @@ let holdLease (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
         let journal, random, table = fleet.Journal, fleet.World.Scheduler.Random, Calls.bytes Layout.kept
         let options () = Calls.timed fleet.World.Clock 4.0 fleet.Tokens.Admin
         let first, granted, lifetime = List.randomChoiceWith random fleet.Endpoints, journal.Seconds, float ttl / fleet.MaxClockRate
-        let! lease = V1Ext.Leases.LeasesClient(first.V1).GrantAsync(V1Ext.GrantLeaseRequest(Table = table, TtlSeconds = ttl), options ())
+
+        let! lease =
+            V1Ext.Leases.LeasesClient(first.V1).GrantAsync(V1Ext.GrantLeaseRequest(Table = table, TtlSeconds = ttl), options ())
+
         let put = Etcd.PutRequest(Key = Calls.bytes $"lock/{lease.Id}", Lease = lease.Id)
         let! attached = Etcd.KV.KVClient(first.Etcd[Layout.kept]).PutAsync(put, options ())
         let request = V1Ext.LeaseRequest(Table = table, Id = lease.Id)
@@ -31,7 +34,10 @@ let holdLease (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
             do! fleet.Sleep(0.5 + random.NextDouble())
             let node, began = Seq.randomChoiceWith random fleet.Nodes, journal.Seconds
             let leases, revision = V1Ext.Leases.LeasesClient(fleet.EndpointOf(node).V1), lineage.LeaderRevision(node, Layout.kept)
-            let judge problem = journal.Judge("leases", [ TwoLeaderSites ], journal.Answer(node.Name, Layout.kept, revision, began), problem)
+
+            let judge problem =
+                journal.Judge("leases", [ TwoLeaderSites ], journal.Answer(node.Name, Layout.kept, revision, began), problem)
+
             renewals <- renewals - 1
 
             try

@@ -4,6 +4,7 @@ open System.Collections.Generic
 open System.Text.RegularExpressions
 open Regatta.Chaos.Operators
 open Regatta.Core
+open Regatta.Protocol.Replication
 open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Groups
 
@@ -16,6 +17,7 @@ type private Recovery =
         mutable Ended: float
         /// Its plan has told the operator that the other sites' writes are discarded.
         mutable IsDiscarding: bool
+        mutable HasReserved: bool
         /// What trusted nodes had at the beginning. A copy is removed when its node cannot be asked, or has given it up.
         Copies: List<Node * Commit>
     }
@@ -36,7 +38,12 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
 
     let canAsk (site: Site) (node: Node) =
         let other = node.Site
-        not node.IsPaused && other.HasAddress && mayLead other && not (oracle.IsRefused other) && oracle.LinkedSince(site, other) < infinity
+
+        not node.IsPaused
+        && other.HasAddress
+        && mayLead other
+        && not (oracle.IsRefused other)
+        && oracle.LinkedSince(site, other) < infinity
 
     let dropUnreachable () =
         for recovery in recoveries.FindAll(fun recovery -> recovery.Ended = infinity) do
@@ -50,7 +57,14 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
             [ for node, table in Seq.allPairs (sources |> Seq.collect _.Nodes) (Catalogue.name :: fleet.Tables) do
                   for copy in Option.toList (lineage.At(node, table)) -> node, copy ]
 
-        let recovery = { Site = site; Began = journal.Seconds; Ended = infinity; IsDiscarding = false; Copies = List copies }
+        let recovery =
+            { Site = site
+              Began = journal.Seconds
+              Ended = infinity
+              IsDiscarding = false
+              HasReserved = false
+              Copies = List copies }
+
         recoveries.Add recovery
         dropUnreachable ()
         recovery
@@ -69,6 +83,20 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
 
                 if not isTrusted && Regex.IsMatch(outcome.Errors, $@"fetches up to \d+ from site {other.Name}") then
                     journal.Fail("trust", $"a promotion at {site.Name} takes data from {other.Name}"))
+
+    /// A candidate must ask again once the witnesses have stopped the leader site.
+    let answered (candidate: Site, _, call: Networking.AnsweredCall) =
+        match call.Request, call.Reply with
+        | (:? VoteRequest as request), (:? VoteResponse as reply) when request.Kind = VoteRequest.Types.Kind.Reserve && reply.Refusal = "" ->
+            dropUnreachable ()
+
+            for recovery in
+                recoveries.FindAll(fun recovery -> recovery.Site = candidate && recovery.Ended = infinity && not recovery.HasReserved) do
+                let latest = [ for node, copy in recovery.Copies -> node, lineage.At(node, copy.Table).Value ]
+                recovery.HasReserved <- true
+                recovery.Copies.Clear()
+                recovery.Copies.AddRange latest
+        | _ -> ()
 
     /// If several attempts overlap, any of them may have begun the epoch.
     let attemptsAt (site: Site) (proposed: float) =
@@ -107,6 +135,7 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
     do
         lineage.Committed.Add committed
         fleet.Commands |> Event.filter _.IsForcedPromotion |> Event.add commanded
+        fleet.Answered.Add answered
         oracle.Sampled.Add dropUnreachable
 
     /// After `site recover`, a leader site promotes itself.
@@ -134,8 +163,9 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
         let kept = HashSet final.Ancestry
 
         for write in writes |> List.filter (fun write -> write.Table = Layout.kept) do
+            let limitsFor commit = [ OlderDisks; if not (fetchable.Contains commit) then AsynchronousReplication ]
+
             match lineage.Find(write.Table, write.Revision) with
             | Some commit when kept.Contains commit || commit.State.Incarnation <> final.State.Incarnation -> ()
-            | Some commit when journal.Exemptions.Covers([ OlderDisks; if not (fetchable.Contains commit) then AsynchronousReplication ], write) ->
-                journal.Reach "write given up"
+            | Some commit when journal.Exemptions.Covers(limitsFor commit, write) -> journal.Reach "write given up"
             | _ -> journal.Fail("lost write", $"the table lacks revision {write.Revision}, of {write.Source} at %.3f{write.Began} s")

@@ -39,7 +39,8 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
         lastNumber
 
     let effectsAt (store: Regatta.Core.ITableStore) =
-        let records = store.OpenChanges(store.Revision, Regatta.Core.ChangeParts.Effects).Read 1 :?> Regatta.Core.ChangelogRead.Records
+        let records =
+            store.OpenChanges(store.Revision, Regatta.Core.ChangeParts.Effects).Read 1 :?> Regatta.Core.ChangelogRead.Records
 
         [ for change in ChangeCodec.Read(records.Items[0].Record).Changes do
               match change with
@@ -54,7 +55,9 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
     let stateAfter (commit: Commit) =
         let stateAt (parent: Commit) =
             let history = histories[parent.State.Break.Revision]
-            Witness.states history.Initial (List.ofSeq history.Records) |> Array.findBack (fun state -> state.Revision <= parent.Revision)
+
+            Witness.states history.Initial (List.ofSeq history.Records)
+            |> Array.findBack (fun state -> state.Revision <= parent.Revision)
 
         { (commit.Parent |> Option.fold (fun _ -> stateAt) empty) with
             Revision = commit.Revision
@@ -86,7 +89,8 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
         | Request.Write(Command.Put put) -> receive Wire.ofPut (kv.PutAsync(Wire.put table put, options))
         | Request.Write(Command.Delete delete) -> receive Wire.ofDelete (kv.DeleteRangeAsync(Wire.delete table delete, options))
         | Request.Write(Command.Txn txn)
-        | Request.Read(Query.Txn txn) -> receive Wire.ofTxn (kv.TxnAsync(V1.TxnRequest(Wire.txn table txn, Consistency = consistency), options))
+        | Request.Read(Query.Txn txn) ->
+            receive Wire.ofTxn (kv.TxnAsync(V1.TxnRequest(Wire.txn table txn, Consistency = consistency), options))
         | Request.Read(Query.Range(range, filter))
         | Request.LocalRead(Query.Range(range, filter)) ->
             let message = V1.RangeRequest(Wire.range table range filter, Consistency = consistency)
@@ -103,7 +107,13 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
             session |> Option.iter (fun own -> (nonNull options.Headers).Add("regatta-session", snd own.Value))
 
             let record outcome revision (milliseconds: int64 option) =
-                let observation = { Client = client; Request = request; Began = began; Ended = journal.History.Now; Outcome = outcome }
+                let observation =
+                    { Client = client
+                      Request = request
+                      Began = began
+                      Ended = journal.History.Now
+                      Outcome = outcome }
+
                 let staleness = milliseconds |> Option.map (fun bound -> int64 (1000.0 * float bound / fleet.MinClockRate))
                 let answer = journal.Answer($"a model client of {node.Name}", Layout.kept, revision, float began / 1e6)
                 calls.Add(({ Call = observation; Incarnation = empty.Incarnation; Staleness = staleness }, answer))
@@ -119,13 +129,21 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
         }
 
     let checkHistory (history: ModelHistory) (own: SessionCall list) =
-        let written = HashSet [ for call in own do for reply in Option.toList (Observation.reply call.Call) do if call.Call.Request.IsWrite then reply.Revision ]
+        let written =
+            own |> Seq.filter _.Call.Request.IsWrite |> Seq.choose (_.Call >> Observation.reply) |> Seq.map _.Revision |> set
 
         let ofOtherClients =
             [ for revision, effects in history.Records do
                   if effects.IsEmpty && not (written.Contains revision) then
                       let outcome = Outcome.Answered { Revision = revision; Response = Response.Dummy }
-                      let call = { Client = 0; Request = Request.Write Command.Dummy; Began = 0L; Ended = Int64.MaxValue; Outcome = outcome }
+
+                      let call =
+                          { Client = 0
+                            Request = Request.Write Command.Dummy
+                            Began = 0L
+                            Ended = Int64.MaxValue
+                            Outcome = outcome }
+
                       { Call = call; Incarnation = empty.Incarnation; Staleness = None } ]
 
         for violation in Sessions.check history.Initial (List.ofSeq history.Records) (own @ ofOtherClients) do

@@ -15,7 +15,8 @@ let monitor (fleet: Fleet) (oracle: Oracle) =
 
     let committed (node: Node, entry: AppliedEntry, commit: Commit) =
         if not (revisions.Add(struct (commit.State.Incarnation, commit.Epoch, commit.Revision))) then
-            let text = $"revision {commit.Revision} of {commit.Table} has another history at {node.Name}, in epoch {commit.Epoch.Number}"
+            let text =
+                $"revision {commit.Revision} of {commit.Table} has another history at {node.Name}, in epoch {commit.Epoch.Number}"
             // No client sees the catalogue's revisions, so older disks use them again. That fences the sites that have had them.
             journal.Judge("one history", [ if commit.Table = Catalogue.name then OlderDisks ], commit.AsAnswer, Some text)
 

@@ -91,7 +91,10 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             journal.Fail("cycle", $"{message.Node.Name} closes a cycle of relays that all answer")
 
         // Only a loss of writes can make histories differ.
-        if (says PullState.Fenced || says PullState.LeaderBehind) && not (oracle.HasIncident [ ForcedPromotion; SiteRecovered; DisksRestored ]) then
+        if
+            (says PullState.Fenced || says PullState.LeaderBehind)
+            && not (oracle.HasIncident [ ForcedPromotion; SiteRecovered; DisksRestored ])
+        then
             journal.Fail("false alarm", $"{message.Node.Name} says: {message.Text}")
 
     do
@@ -114,7 +117,10 @@ type Routes(fleet: Fleet, oracle: Oracle) =
 
             world.Scheduler.Tracer <- tracer
 
+            // Of two sites that prefer each other, one keeps asking.
+            let hasPreferred (site: Site) = (fleet.UpstreamsOf site).Head = defaultArg (relayOf site) oracle.Leader
+
             // At the end of a long chain a site may be stale enough to ask.
-            if asked.Count > 0 && slowAt.Count = 0 && Seq.max staleness < 2.1 then
+            if asked.Count > 0 && slowAt.Count = 0 && Seq.max staleness < 2.1 && List.forall hasPreferred fleet.Sites.Tail then
                 journal.Fail("idle", $"a site asks for offers: {asked[0]}")
         }

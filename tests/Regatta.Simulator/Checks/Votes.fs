@@ -37,13 +37,13 @@ type Votes(fleet: Fleet, oracle: Oracle) =
 
     /// Whether the votes for one set of witnesses are from most nodes of most of its sites, and of most of its former sites.
     let isQuorum (granted: Vote seq) =
-        let most (agrees: 'a -> bool) (all: 'a seq) = Seq.isEmpty all || 2 * Seq.length (Seq.filter agrees all) > Seq.length all
+        let isMajority (agrees: 'a -> bool) (all: 'a seq) = Seq.isEmpty all || 2 * Seq.length (Seq.filter agrees all) > Seq.length all
 
         let completes (vote: Vote) =
             let set = vote.Request.Set
             let hasVoted voter = granted |> Seq.exists (fun other -> other.Voter = voter && other.Request.Set.Version = set.Version)
-            let agrees (witness: Witness) = witness.Name = vote.Candidate.Name || most hasVoted witness.Voters.Values
-            most agrees set.Sites && most agrees set.Former
+            let agrees (witness: Witness) = witness.Name = vote.Candidate.Name || isMajority hasVoted witness.Voters.Values
+            isMajority agrees set.Sites && isMajority agrees set.Former
 
         Seq.exists completes granted
 

@@ -18,7 +18,11 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
     let answers (node: Node) = node.IsServing && not node.IsPaused
     let isReady (node: Node) = answers node && node.NotReadyReasons.Count = 0
     let nodes = List.ofSeq fleet.Nodes
-    let broken = nodes |> List.filter (fun node -> isBroken node && not (isReady node && journal.Exemptions.Covers([ ThinLink ], probes.HealthOf node)))
+
+    let broken =
+        nodes
+        |> List.filter (fun node -> isBroken node && not (isReady node && journal.Exemptions.Covers([ ThinLink ], probes.HealthOf node)))
+
     let describe (node: Node) = $"{node.Name} %0A{fleet.Faults.Of node}"
 
     /// What a finding about the node must mention. With several faults in a site, any of them may be named.

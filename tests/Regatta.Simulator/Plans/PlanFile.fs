@@ -22,7 +22,9 @@ let rec private format (shape: Type) (value: objnull) =
     if shape = typeof<string> then
         $"`{value}`"
     elif isList shape then
-        "[" + String.concat " " [ for item in unbox<Collections.IEnumerable> value -> format shape.GenericTypeArguments[0] item ] + "]"
+        "["
+        + String.concat " " [ for item in unbox<Collections.IEnumerable> value -> format shape.GenericTypeArguments[0] item ]
+        + "]"
     elif FSharpType.IsUnion shape then
         match FSharpValue.GetUnionFields(value, shape) with
         | case, [||] -> case.Name
@@ -35,17 +37,19 @@ let rec private format (shape: Type) (value: objnull) =
         string value
 
 let rec private parse (words: Queue<string>) (shape: Type) : objnull =
-    let parseCase (name: string) (parseFields: Type array -> objnull array) =
-        match FSharpType.GetUnionCases shape |> Array.tryFind (fun case -> case.Name = name) with
-        | Some case -> FSharpValue.MakeUnion(case, parseFields (typesOf (case.GetFields())))
-        | None -> failwith $"'{name}' is no {shape.Name}"
-
     let parseAll = Array.map (parse words)
 
+    let parseCase (name: string) =
+        match FSharpType.GetUnionCases shape |> Array.tryFind (fun case -> case.Name = name) with
+        | Some case -> FSharpValue.MakeUnion(case, parseAll (typesOf (case.GetFields())))
+        | None -> failwith $"'{name}' is no {shape.Name}"
+
     if isList shape then
-        if words.Peek() = "]" then parseCase "Empty" (fun _ -> words.Dequeue() |> fun _ -> [||]) else parseCase "Cons" parseAll
+        let isEnd = words.Peek() = "]"
+        if isEnd then words.Dequeue() |> ignore
+        parseCase (if isEnd then "Empty" else "Cons")
     elif FSharpType.IsUnion shape then
-        parseCase (words.Dequeue()) parseAll
+        parseCase (words.Dequeue())
     elif FSharpType.IsRecord shape then
         FSharpValue.MakeRecord(shape, parseAll (typesOf (FSharpType.GetRecordFields shape)))
     elif FSharpType.IsTuple shape then
@@ -57,7 +61,7 @@ let rec private parse (words: Queue<string>) (shape: Type) : objnull =
 
 /// The types decide the structure. Parentheses, opening brackets and the names of fields are only for people.
 let private parseLine (text: string) =
-    unbox<Line> (parse (Queue [ for word in Regex.Matches(text, @"`[^`]*`|\]|-?\w+\b(?!=)") -> word.Value ]) typeof<Line>)
+    unbox<Line>(parse (Queue [ for word in Regex.Matches(text, @"`[^`]*`|\]|-?\w+\b(?!=)") -> word.Value ]) typeof<Line>)
 
 let lines (plan: Plan) =
     [ Seed plan.Seed; Features plan.Features ] @ List.map Site plan.Sites @ List.map Step plan.Steps

@@ -58,7 +58,8 @@ type Swarm(seed: int) =
                   StallTable(Actor, oneOf [ 3; 8 ])
                   oneOf [ Partition(Actor, state (), oneOf [ 3; 8 ]); Force(standby ()); Create; damage Actor ] ]
 
-        let atResponder = oneOf [ CrashSite(Responder, 0); CrashSite(Responder, 0); Restart(Responder, any ()); Partition(Responder, state (), 8) ]
+        let atResponder =
+            oneOf [ CrashSite(Responder, 0); CrashSite(Responder, 0); Restart(Responder, any ()); Partition(Responder, state (), 8) ]
 
         if hasWitnesses && chance 60 then
             When(oneOf [ VoteRefused; LeaseReserved; EpochPromised ], random.Next 2, oneOf [ atActor; atResponder; atResponder ])
@@ -79,7 +80,9 @@ type Swarm(seed: int) =
     let failover () =
         let successor, link = standby (), state ()
         let hindrance = oneOf [ Slow(Standby 1, random.Next(100, 880)); Isolate(Standby 1, any (), 12); Restart(Standby 1, any ()) ]
-        let lag = [ Cut(Leader, Standby 0, link), 0; oneOf [ Create; Recreate; Revoke(any ()); hindrance ], random.Next(1000, 4000) ]
+
+        let lag =
+            [ Cut(Leader, Standby 0, link), 0; oneOf [ Create; Recreate; Revoke(any ()); hindrance ], random.Next(1000, 4000) ]
 
         oneOf
             [ paced [ Failover(loss (), successor) ]
@@ -108,7 +111,7 @@ type Swarm(seed: int) =
 
         oneOf
             [ single [ Recover(Leader, node); Recover(site (), node); Rebuild(Follower(any ())) ]
-              [ Partition(Leader, state (), 18), 0; Force(standby ()), 6000; Recover(Former, node), 12_000 ]
+              [ Failover(CutOff LinkState.Refusing, standby ()), 2000; Recover(Former, node), 13_000 ]
               [ Isolate(Leader, node, 12), 1500; Promote(standby ()), 3000; Recover(Former, node), pause () ]
               [ Isolate(Leader, node, 6), random.Next(1000, 4000); Recover(Leader, node), random.Next 12_000 ] ]
 
@@ -130,7 +133,9 @@ type Swarm(seed: int) =
               [ StallTable(Leader, 8), 0; Failover(CutOff(state ()), standby ()), pause () ]
               [ Lose(Standby 0, loss ()), 0; Outage(Standby 1, any ()), 9000 ]
               [ Slow(Leader, random.Next(300, 800)), 3000; Partition(Leader, state (), 9), 8000 ]
-              failover () ]
+              [ Cut(Standby 0, Leader, LinkState.Refusing), 0; Force(Standby 0), 9000 ]
+              [ When(oneOf [ VoteRefused; VoteRefused; EpochPromised ], 0, CrashSite(Responder, 0)), 0
+                Failover(CutOff LinkState.Refusing, standby ()), pause () ] ]
 
     let relayFaults () =
         let relay = Follower(random.Next 2)

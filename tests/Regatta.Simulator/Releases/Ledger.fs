@@ -21,7 +21,7 @@ type TableVersion =
         Position: AppliedState
         Content: Content
         Decision: Peer.Decision option
-        Held: Peer.RingState option
+        RingState: Peer.RingState option
         /// When the leader site wrote it.
         At: float
         /// When each site first served it.
@@ -35,12 +35,12 @@ type TableVersion =
           Ended = version.At
           Source = "the leader site" }
 
-    member version.Holds release = version.Held |> Option.exists (fun held -> held.Release.Id = release)
+    member version.Holds release = version.RingState |> Option.exists (fun held -> held.Release.Id = release)
 
     /// Whether it records the abort of the release that another version of its ring holds.
     member version.Retracts(other: TableVersion) =
         version.Position.Incarnation = other.Position.Incarnation
-        && version.Held |> Option.exists (fun held -> Seq.exists other.Holds held.Aborted)
+        && version.RingState |> Option.exists (fun held -> Seq.exists other.Holds held.Aborted)
 
 /// A decision with the one before it, and what it has added to the log.
 [<NoComparison; NoEquality>]
@@ -93,7 +93,7 @@ type Ledger(fleet: Fleet) =
           Position = entry.Store.Applied
           Content = contentOf entry.Store
           Decision = if staging.IsStaged && not staging.IsRing then Some(Peer.Decision.Parser.ParseFrom record) else None
-          Held = if staging.IsRing then Some(Peer.RingState.Parser.ParseFrom record) else None
+          RingState = if staging.IsRing then Some(Peer.RingState.Parser.ParseFrom record) else None
           At = fleet.Journal.Seconds
           Served = Dictionary() }
 

@@ -18,7 +18,7 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
     let secret = Array.init 32 byte
     let answers = List<(string * int64) * (float * Health)>()
     let delivered = HashSet<int64 * int64>()
-    let mutable trouble = Healthy, 0.0
+    let mutable outage = Healthy, 0.0
 
     let status health =
         new HttpResponseMessage(
@@ -62,7 +62,7 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
 
     let serve (request: HttpRequestMessage) (cancellation: CancellationToken) =
         task {
-            let health = if journal.Seconds < snd trouble then fst trouble else Healthy
+            let health = if journal.Seconds < snd outage then fst outage else Healthy
             let path = (nonNull request.RequestUri).AbsolutePath.Split '/'
 
             match request.Content with
@@ -90,7 +90,7 @@ type Monitoring(fleet: Fleet, ledger: Ledger) =
         world.Internet <- Func<_, _, _> serve
         ledger.Decided.Add skipsNoEvent
 
-    member _.Set(health: Health, seconds: int) = trouble <- health, journal.Seconds + float seconds
+    member _.Set(health: Health, seconds: int) = outage <- health, journal.Seconds + float seconds
 
     /// When the check of a ring was asked about a release, and how it answered.
     member _.Answers(ring: string, release: int64) =

@@ -5,9 +5,9 @@ open Regatta.Protocol
 open Regatta.Simulator
 
 /// What has really happened to the release in progress, up to a step. Checks that step against "What a release catches".
-type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: Monitoring, step: Transition) =
+type private RingVerdict(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: Monitoring, step: Transition) =
     /// In seconds: by then a node knows a poller, and the leader site knows that a site is silent.
-    static let learning, silence = 4.0, 13.0
+    static let discoveryTime, silenceTimeout = 4.0, 13.0
 
     let journal, now = fleet.Journal, fleet.Journal.Seconds
     let decision, plan, release = step.Before, step.Before.Plan, step.Before.Release
@@ -41,17 +41,17 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
         isChanged run && run.Service.Style <> Answers false && not (Seq.exists hides decision.Hotfixes)
 
     /// No fault can have hidden or delayed evidence. Sites may have been lost well before the release.
-    let isCalmSince (start: Start) =
+    let isFaultFreeSince (start: Start) =
         let isHarmless (other: StepRecord) =
             match other.Step with
             | Team(_, teamStep) when not teamStep.IsStall -> true
             | When _ -> true
-            | Lose _ when other.Until = infinity -> other.From < start.First.At - silence
-            | _ -> other.Until < start.First.At - silence
+            | Lose _ when other.Until = infinity -> other.From < start.First.At - silenceTimeout
+            | _ -> other.Until < start.First.At - silenceTimeout
 
         journal.Steps.TrueForAll isHarmless && fleet.Sites |> List.forall (fun site -> fleet.PlanOf(site).Distance < 100)
 
-    let isCalm = isCalmSince start
+    let isFaultFree = isFaultFreeSince start
     let wrong check (reason: string) = journal.Fail(check, $"release {release} passes {ring}, although {reason}")
 
     let checkProof () =
@@ -89,7 +89,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             let hasReceived (run: Process) =
                 run.Ended > arrival && run.Copy |> Option.exists (fun copy -> copy.Content.TryFind key = start.Content.TryFind key)
 
-            let before = runs |> List.filter (fun run -> max run.Started planned < arrival - learning && hasReceived run)
+            let before = runs |> List.filter (fun run -> max run.Started planned < arrival - discoveryTime && hasReceived run)
             let left = List.filter hasBaked runs
 
             if left.Length * 100 < before.Length * 80 then
@@ -99,23 +99,23 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
     let checkEarlierVictims (failed: Start) =
         for key, _ in Set.intersect (set failed.Changes) (set start.Changes) do
             let runs = processesOf ring |> List.filter (fun run -> run.Service.Key = key)
-            let wasKnown (run: Process) = max run.Started planned < failed.First.At - 2.0 * learning && run.Ended > failed.First.At
+            let wasKnown (run: Process) = max run.Started planned < failed.First.At - 2.0 * discoveryTime && run.Ended > failed.First.At
             let hadReader = runs |> List.exists (fun run -> wasKnown run && isConnected run.Service.Site)
 
             if hadReader && decision.Aborted.Contains failed.Release.Id && runs |> List.forall (fun run -> run.Ended < arrival - 2.0) then
                 wrong "lost readers" $"{key} has had no reader since release {failed.Release.Id} made the same change"
 
     /// Nothing speaks against the release in a ring, and there is proof if it needs any. Only a rejection may hold a rollback.
-    let isFlawless name =
-        let runs = processesOf name |> List.filter (fun run -> run.Ended > start.First.At - silence)
-        let isSteady (run: Process) = run.Started < start.First.At && run.Ended = infinity && run.Objected < start.First.At
+    let isHealthyIn name =
+        let runs = processesOf name |> List.filter (fun run -> run.Ended > start.First.At - silenceTimeout)
+        let isSteady (run: Process) = run.Started < start.First.At && run.Ended = infinity && run.LastRejectedAt < start.First.At
         let hasSite = fleet.Sites |> List.exists (fun site -> Rings.ofSite plan site.Name = name && isConnected site.Name)
 
         let hasProof =
             plan.Checks.Count > 0 || runs |> List.exists (fun run -> canProve infinity run && isConnected run.Service.Site)
 
         if start.Release.RollbackTo > 0L then
-            runs |> List.forall (fun run -> run.Objected < start.First.At)
+            runs |> List.forall (fun run -> run.LastRejectedAt < start.First.At)
         else
             List.forall isSteady runs
             && monitoring.Answers(name, release) |> List.forall (fun (_, health) -> health = Healthy)
@@ -127,7 +127,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             version.Ring <> "" || version.At < start.First.At || version.Position.Break = start.First.Position.Break
 
         if not (Seq.forall isSameHistory ledger.Versions) then ledger.Exempt(AsynchronousReplication, start.First, step.Version)
-        if not isCalm then ledger.Exempt(MissedEvidence, start.First, step.Version)
+        if not isFaultFree then ledger.Exempt(MissedEvidence, start.First, step.Version)
         let hasAllEvidence = not (ledger.IsExempt(MissedEvidence, step.Version))
         if not (ledger.IsExempt(AsynchronousReplication, step.Version)) then List.iter checkRejections reached
         if hasAllEvidence then List.iter checkFailures reached
@@ -139,7 +139,7 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
 
             if index = 0 && not limits.HasMinReaders then
                 for failed in List.rev (ledger.Failures decision) do
-                    if not (isCalmSince failed) then ledger.Exempt(MissedEvidence, failed.First, step.Version)
+                    if not (isFaultFreeSince failed) then ledger.Exempt(MissedEvidence, failed.First, step.Version)
                     if not (ledger.IsExempt(MissedEvidence, step.Version)) then checkEarlierVictims failed
 
     /// Regatta has aborted the release, or reports it as stuck.
@@ -152,11 +152,11 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
             && float (event.TimeMs - decision.Judgement.SinceMs) / 1000.0 < bake + 8.0
 
         if
-            isCalm
+            isFaultFree
             && not isStillBaking
             && decision.Phase = V1Ext.ReleasePhase.Baking
             && decision.Kept.Suspects.Count = 0
-            && List.forall isFlawless reached
+            && List.forall isHealthyIn reached
         then
             journal.Fail("good release", $"nothing is wrong with release {release}, but it is {event.Kind}: {event.Message}")
 
@@ -168,20 +168,21 @@ module PromiseChecks =
             journal.Fail("guards", $"release {start.Release.Id} does not match the schema")
 
         for failed in List.rev (ledger.Failures before) |> List.filter (fun failed -> failed.Changes = start.Changes) do
-            if failed.First.Position.Break <> start.First.Position.Break then ledger.Exempt(AsynchronousReplication, start.First, start.First)
+            if failed.First.Position.Break <> start.First.Position.Break then
+                ledger.Exempt(AsynchronousReplication, start.First, start.First)
 
             if not (start.Release.IsInsisted || ledger.IsExempt(AsynchronousReplication, start.First)) then
                 journal.Fail("repeated failure", $"release {start.Release.Id} repeats {failed.Release.Id}, and nobody has insisted")
 
     let check (fleet: Fleet) (ledger: Ledger) (readers: Readers) (monitoring: Monitoring) (step: Transition) =
-        let trial () = Trial(fleet, ledger, readers, monitoring, step)
+        let verdict () = RingVerdict(fleet, ledger, readers, monitoring, step)
 
         for event in step.Events do
             match event.Kind with
             | EventKind.Aborted when event.RollbackTo > 0L && not event.HasAuthor ->
                 fleet.Journal.Fail("rollback", $"evidence has undone rollback {event.Release}: {event.Message}")
             | EventKind.Started when event.RollbackTo = 0L -> started fleet.Journal ledger step.Before (ledger.StartOf event.Release)
-            | EventKind.Passed when event.RollbackTo = 0L -> trial().Passed()
+            | EventKind.Passed when event.RollbackTo = 0L -> verdict().Passed()
             | EventKind.Aborted
-            | EventKind.Stuck when not event.HasAuthor && event.Ring <> "" -> trial().Stopped event
+            | EventKind.Stuck when not event.HasAuthor && event.Ring <> "" -> verdict().Stopped event
             | _ -> ()

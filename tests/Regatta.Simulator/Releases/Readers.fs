@@ -23,7 +23,7 @@ type Process =
         /// The newest value that it has had. Values sort by their age.
         mutable Newest: string
         /// When it last rejected a value.
-        mutable Objected: float
+        mutable LastRejectedAt: float
         /// The releases for which Regatta has acknowledged its rejection.
         Rejected: HashSet<int64>
     }
@@ -54,7 +54,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
         task {
             let had = ledger.At node
             let! copy = table.List()
-            checks.Saw(node, had, prefix, copy)
+            checks.CheckRead(node, had, prefix, copy)
             return copy
         }
 
@@ -64,7 +64,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
         let apply (changes: Change list) =
             for _, ofRevision in changes |> List.groupBy (fun (revision, _, _) -> revision) do
                 copy.Value <- List.fold Calls.applied copy.Value ofRevision
-                checks.Saw(node, had, prefix, copy.Value)
+                checks.CheckRead(node, had, prefix, copy.Value)
                 load copy.Value
 
         table.Watch(from.Revision, apply, stop)
@@ -95,7 +95,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
             let mutable isDue = true
 
             while isDue && run.Ended = infinity && run.Copy |> Option.exists (LanguagePrimitives.PhysicalEquality copy) do
-                if rejects then run.Objected <- journal.Seconds
+                if rejects then run.LastRejectedAt <- journal.Seconds
                 let! reply = Calls.attempt send
                 if rejects then reply |> Option.iter (fun reply -> run.Rejected.Add reply.Release |> ignore)
                 isDue <- reply |> Option.forall (fun reply -> reply.Release <> 0L && not rejects)
@@ -142,7 +142,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
                   Ended = infinity
                   Copy = None
                   Newest = ""
-                  Objected = 0.0
+                  LastRejectedAt = 0.0
                   Rejected = HashSet() }
 
             let name = "regatta-application", (if service.Style.IsAnswers then client.Name else "")

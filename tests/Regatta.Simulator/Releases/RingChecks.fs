@@ -19,7 +19,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
     let name (version: TableVersion) = $"revision {version.Position.Revision} of " + if version.Ring = "" then Flags.table else version.Ring
     let shown (content: Content) = String.concat " " [ for KeyValue(key, value) in content -> $"{key}={value[..30]}" ]
-    let decisionOf (version: TableVersion) = version.Held |> Option.bind (fun held -> ledger.Find held.Mark)
+    let decisionOf (version: TableVersion) = version.RingState |> Option.bind (fun held -> ledger.Find held.Mark)
 
     let hasContent (version: TableVersion) (release: int64) (hotfixes: V1Ext.Hotfix seq) =
         let apply (content: Content) (fix: V1Ext.Hotfix) =
@@ -28,10 +28,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
         let expected = hotfixes |> Seq.filter (fun fix -> fix.Id > release) |> Seq.fold apply (ledger.StartOf release).Content
 
         if version.Content <> expected then
-            journal.Fail(
-                "confined",
-                $"{name version} has {shown version.Content}, but release {release} with hotfixes is {shown expected}"
-            )
+            journal.Fail("confined", $"{name version} has {shown version.Content}, but release {release} with hotfixes is {shown expected}")
 
     /// Only a later hotfix, or the completion of a later release, ends a hotfix.
     let keepsHotfixes (version: TableVersion) (stable: int64) (before: V1Ext.Hotfix seq) (after: V1Ext.Hotfix seq) =
@@ -78,8 +75,8 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
 
     let written (parent: TableVersion option, version: TableVersion) =
         version.Decision |> Option.iter (fun decision -> hasContent version decision.Stable decision.Hotfixes)
-        version.Held |> Option.iter (fun held -> hasContent version held.Release.Id held.Hotfixes)
-        Option.map2 (ringWritten version) (Option.bind _.Held parent) version.Held |> ignore
+        version.RingState |> Option.iter (fun held -> hasContent version held.Release.Id held.Hotfixes)
+        Option.map2 (ringWritten version) (Option.bind _.RingState parent) version.RingState |> ignore
 
     let enters (step: Transition) (previous: string) (ring: V1Ext.RingPlan) =
         let has kind = step.Events |> List.exists (fun event -> event.Kind = kind && event.Ring = previous)
@@ -136,7 +133,7 @@ type RingChecks(fleet: Fleet, ledger: Ledger) =
             ledger.Versions |> Seq.rev |> Seq.distinctBy (fun one -> one.Ring, one.Position.Break) |> Seq.iter obeysAborts
 
     /// A client has this copy of the keys with a prefix, from a read or a watch. `had`: what the node had before that call.
-    member _.Saw(node: Node, had: TableVersion list, prefix: string, copy: Listing) =
+    member _.CheckRead(node: Node, had: TableVersion list, prefix: string, copy: Listing) =
         let wrong check (text: string) = journal.Fail(check, $"a client of {node.Name} has {shown copy.Content} {text}")
 
         match ledger.Find copy.Revision with

@@ -24,11 +24,11 @@ type Team(fleet: Fleet, oracle: Oracle) =
     let monitoring = Monitoring(fleet, ledger)
     let mutable colleague = ""
     let mutable viewer = ""
-    let mutable numbers = 0
+    let mutable lastNumber = 0
 
     let unique () =
-        numbers <- numbers + 1
-        $"%04d{numbers}"
+        lastNumber <- lastNumber + 1
+        $"%04d{lastNumber}"
 
     let leader () = oracle.Leader
     let current () = leader().Nodes |> Seq.collect ledger.At |> Seq.tryFind (fun version -> version.Ring = "")
@@ -66,7 +66,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
                 checks.Acknowledged message
         }
 
-    let needsNobody (decision: Peer.Decision) =
+    let isAdvancing (decision: Peer.Decision) =
         decision.Release <> 0L
         && not decision.IsReportedStuck
         && (decision.Phase = V1Ext.ReleasePhase.Baking || decision.IsApproved)
@@ -77,7 +77,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
             remaining |> Option.iter (fun text -> journal.Fail(check, text))
         }
 
-    let unreported () =
+    let findUnfinishedRelease () =
         task {
             match decision () with
             | Some known when known.Release <> 0L && (known.IsReportedStuck || known.Phase = V1Ext.ReleasePhase.Interrupted) ->
@@ -89,7 +89,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
         }
 
     /// Without a release in progress, all rings and all applications have the content of the staged table.
-    let outdated () =
+    let findOutdatedCopy () =
         [ for table in Option.toList (current ()) do
               for node in fleet.Nodes do
                   let own = ledger.At node |> List.filter (fun one -> one.Content = table.Content) |> List.map _.Ring
@@ -106,7 +106,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
                   if run.Ended = infinity && not isCurrent then $"{run.Client.Name} lacks the stable value of {key}" ]
         |> List.tryHead
 
-    let undelivered () =
+    let findPendingEvents () =
         decision ()
         |> Option.filter (fun known -> not (isNull known.Webhook) && known.Webhook.Done < (Seq.last known.Log).Sequence)
         |> Option.map (fun known -> $"events are still pending: {known.Webhook}")
@@ -149,7 +149,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
         | Hotfix(key, value) -> run site admin ($"hotfix {key} " + if value = Deleted then "--delete" else textOf value)
         | Command command -> run site admin command
         | Colleague command -> run site colleague command
-        | Await -> fleet.Await(20.0, fun () -> Task.FromResult(Option.filter needsNobody (decision ())))
+        | Await -> fleet.Await(20.0, fun () -> Task.FromResult(Option.filter isAdvancing (decision ())))
         | Scale(service, count) -> Task.FromResult(readers.Scale(service, count, if service.Style = Answers false then viewer else admin))
         | Monitor(health, seconds) -> Task.FromResult(monitoring.Set(health, seconds))
         | Stall(table, stall, seconds) ->
@@ -159,9 +159,9 @@ type Team(fleet: Fleet, oracle: Oracle) =
     /// The sites must agree. The last release must end or be reported as stuck, and an abort must then remove it everywhere.
     member _.Conclude() : Task =
         task {
-            do! expect "release ends" unreported
+            do! expect "release ends" findUnfinishedRelease
             do! run (leader ()) fleet.Tokens.Admin "abort --release $latest"
-            do! expect "stable content" (outdated >> Task.FromResult)
-            do! expect "webhook" (undelivered >> Task.FromResult)
+            do! expect "stable content" (findOutdatedCopy >> Task.FromResult)
+            do! expect "webhook" (findPendingEvents >> Task.FromResult)
             do! readers.Failures
         }

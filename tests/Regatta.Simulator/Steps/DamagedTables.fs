@@ -51,7 +51,11 @@ type DamagedTables(fleet: Fleet, oracle: Oracle) =
         let hasGoodCopy (one: Node) = fleet.IntactTable(one, table).IsSome
         let peers = node.Site.Nodes |> Seq.except [ node ]
         let mayFailToOpen = damage = TableDamage.Closed && table <> Catalogue.name && oracle.Incidents.Count > 0
-        let isAllowed = remaining > 0 && hasGoodCopy node && if isAlone node then node.Site <> oracle.Leader || mayFailToOpen else Seq.exists hasGoodCopy peers
+
+        let isAllowed =
+            remaining > 0
+            && hasGoodCopy node
+            && if isAlone node then node.Site <> oracle.Leader || mayFailToOpen else Seq.exists hasGoodCopy peers
 
         if isAllowed then
             remaining <- remaining - 1

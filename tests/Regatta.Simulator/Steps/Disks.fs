@@ -48,7 +48,8 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
         oracle.Incidents.Add((site, incident))
 
         for node in site.Nodes do
-            if incident <> SiteRecovered then journal.History.Add("operator", journal.History.Now, Wiped(fleet.EndpointOf(node).Site))
+            if incident <> SiteRecovered then
+                journal.History.Add("operator", journal.History.Now, Wiped(fleet.EndpointOf(node).Site))
 
     /// The site has lost what it wrote after the copy.
     let exemptLost (taken: DiskCopy) =
@@ -76,7 +77,10 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
             && answersSince taken.Site other < infinity
             && other.Nodes |> Seq.forall (fun node -> lineage.At(node, Layout.kept) |> Option.exists isNewer)
 
-        if taken.IsSettled && oracle.Incidents.Count = 0 && siteIds () = taken.SiteIds then List.filter isAhead fleet.Sites else []
+        if taken.IsSettled && oracle.Incidents.Count = 0 && siteIds () = taken.SiteIds then
+            List.filter isAhead fleet.Sites
+        else
+            []
 
     /// The site must hold writes until an operator decides. Once it has had time to ask, no silence and no restart ends that.
     let expectHold (site: Site) (ahead: Site list) =
@@ -92,7 +96,10 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
             let isSameRestore = lastRestoreAt = restoredAt
 
             if isOwn && isSameRestore && commit.Epoch = epoch && (hasAsked.Value || not (answering ()).IsEmpty) then
-                journal.Fail("old disks", $"{site.Name} writes revision {commit.Revision} of {commit.Table}, although {ahead.Head.Name} has newer data"))
+                journal.Fail(
+                    "old disks",
+                    $"{site.Name} writes revision {commit.Revision} of {commit.Table}, although {ahead.Head.Name} has newer data"
+                ))
 
     /// Starts a node, unless its disk is being replaced or was left out of a recovery.
     member _.Start(node: Node) = start node

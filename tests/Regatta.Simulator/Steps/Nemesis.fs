@@ -157,13 +157,15 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Lose(target, loss) -> at target (fun site -> lose site loss)
         | Cut(from, target, state) ->
             at from (atOnce (fun site -> if site <> siteOf target then world.Network.SetState(site.Name, (siteOf target).Name, state)))
-        | Partition(target, state, seconds) -> at target (fun site -> lasting seconds (fun isCut -> fleet.SetLinks(site, (if isCut then state else LinkState.Up), 0)))
+        | Partition(target, state, seconds) ->
+            at target (fun site -> lasting seconds (fun isCut -> fleet.SetLinks(site, (if isCut then state else LinkState.Up), 0)))
         | Slow(target, delay) -> at target (atOnce (fun site -> fleet.SetLinks(site, LinkState.Up, delay)))
         | Throttle(target, kilobits) -> at target (atOnce (fun site -> throttle site (Nullable(1000 * kilobits))))
         | Impair(target, index, fault) -> on target index (fun node -> fleet.Faults.Add(node, fault))
         | Return target -> at target (atOnce bringBack)
         | Crash(target, index, seconds) -> on target index (fun node -> interrupt node (node.KillAsync()) seconds)
-        | CrashSite(target, seconds) -> at target (fun site -> Task.WhenAll [ for node in site.Nodes -> interrupt node (node.KillAsync()) seconds ])
+        | CrashSite(target, seconds) ->
+            at target (fun site -> Task.WhenAll [ for node in site.Nodes -> interrupt node (node.KillAsync()) seconds ])
         | Restart(target, index) -> on target index (fun node -> interrupt node (node.StopAsync()) 0)
         | Outage(target, index) ->
             on target index (fun first ->
@@ -176,7 +178,8 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
                 fleet.Sleep(float seconds))
         | SlowDisk(target, index, delay) -> on target index (atOnce (fun node -> node.DiskDelay <- TimeSpan.FromMilliseconds(float delay)))
         | FillDisks(target, space, seconds) ->
-            at target (fun site -> lasting seconds (fun isFull -> fleet.SetDiskSpace(site, (if isFull then space else Groups.DiskSpace.Enough))))
+            at target (fun site ->
+                lasting seconds (fun isFull -> fleet.SetDiskSpace(site, (if isFull then space else Groups.DiskSpace.Enough))))
         | Damage(target, index, table, damage) ->
             on target index (fun node ->
                 if damaged.TryDamage(node, table, damage) && not node.IsServing then
@@ -207,7 +210,8 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Join -> at Leader (Visitors.join fleet oracle)
         | Rehearse target -> at target (Visitors.rehearse fleet)
         | Team(target, own) -> at target (fun site -> team.Value.Perform(site, own))
-        | When(moment, skips, fault) -> at Leader (atOnce (fun _ -> triggers.Arm(moment, skips, fun sites -> pending.Add(perform sites fault))))
+        | When(moment, skips, fault) ->
+            at Leader (atOnce (fun _ -> triggers.Arm(moment, skips, fun sites -> pending.Add(perform sites fault))))
         | Settle -> at Leader (atOnce ignore)
 
     and perform (sites: Site * Site) (step: Step) : Task =
@@ -222,7 +226,17 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
             do! running
 
             match step with
-            | Lose _ | Cut _ | Slow _ | SlowDisk _ | Skew _ | Throttle _ | Impair _ | Limit _ | Retire _ | Distrust _ | RestoreDisks _ -> ()
+            | Lose _
+            | Cut _
+            | Slow _
+            | SlowDisk _
+            | Skew _
+            | Throttle _
+            | Impair _
+            | Limit _
+            | Retire _
+            | Distrust _
+            | RestoreDisks _ -> ()
             | _ -> record.Until <- journal.Seconds
         }
 
@@ -237,7 +251,11 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         let running = perform (oracle.Leader, oracle.Leader) step
 
         match step with
-        | Failover _ | Rebuild _ | CopyDisks | RestoreDisks _ | Team(Leader, Releases.Await) -> running
+        | Failover _
+        | Rebuild _
+        | CopyDisks
+        | RestoreDisks _
+        | Team(Leader, Releases.Await) -> running
         | _ -> Task.FromResult(pending.Add running)
 
     /// Waits for the steps under way, and ends all faults.

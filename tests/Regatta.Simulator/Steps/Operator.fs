@@ -76,7 +76,8 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
                 { advice with Command = "site promote" + String.concat "" (List.map snd options) }
 
             let next =
-                [ for found in extraOption.Matches outcome.Errors do amend (" " + found.Groups["option"].Value)
+                [ for found in extraOption.Matches outcome.Errors do
+                      amend (" " + found.Groups["option"].Value)
                   for other in adviceIn leaders advice.At outcome.Errors do
                       if advice.IsLastResort || not other.IsLastResort then (if other.At = advice.At then amend other.Command else other) ]
 
@@ -100,12 +101,21 @@ type Operator(sites: string list, run: string -> string -> Task<CommandOutcome>,
     member operator.Repair() : Task =
         task {
             let! statuses = Task.WhenAll(List.map status sites)
-            let leaders = [ for status in statuses do if status.Leads then status.Site ]
-            let advised = [ for status in statuses do yield! List.collect (adviceIn leaders status.Site) status.Messages ]
+
+            let leaders =
+                [ for status in statuses do
+                      if status.Leads then status.Site ]
+
+            let advised =
+                [ for status in statuses do
+                      yield! List.collect (adviceIn leaders status.Site) status.Messages ]
+
             advisedSince.Keys |> Seq.except advised |> List.ofSeq |> List.iter (advisedSince.Remove >> ignore)
             advised |> List.iter (fun advice -> advisedSince.TryAdd(advice, now ()) |> ignore)
             let hasLasted seconds advice = advisedSince[advice] + seconds <= now ()
-            let due = advised |> List.filter (fun advice -> hasLasted (if advice.IsLastResort then lossTimeout else confirmationTime) advice)
+
+            let due =
+                advised |> List.filter (fun advice -> hasLasted (if advice.IsLastResort then lossTimeout else confirmationTime) advice)
 
             for leader, command in Seq.allPairs leaders (Seq.distinct operator.Undo) do
                 do! run leader command :> Task

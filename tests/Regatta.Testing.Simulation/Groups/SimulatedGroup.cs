@@ -62,9 +62,9 @@ internal sealed class SimulatedGroup : ITableGroup
 
     private bool Leads => LeaderNodeId == _host.NodeId;
 
-    private bool HearsLeader => Log.Works && Reaches(Log.Leader!);
+    private bool ReachesLeader => Log.Works && Reaches(Log.Leader!);
 
-    private bool HasContact => HearsLeader && Term == Log.Term;
+    private bool HasContact => ReachesLeader && Term == Log.Term;
 
     private bool IsRunning => !_isStopped && !_host.IsHung;
 
@@ -78,9 +78,9 @@ internal sealed class SimulatedGroup : ITableGroup
         {
             _silentSince = null;
         }
-        else if (HearsLeader)
+        else if (ReachesLeader)
         {
-            _host.Machine.After(_host.Scheduler.Milliseconds(0.05, 1), Hear);
+            _host.Machine.After(_host.Scheduler.Milliseconds(0.05, 1), OnHeartbeat);
         }
         else if (_silentSince is null)
         {
@@ -90,7 +90,7 @@ internal sealed class SimulatedGroup : ITableGroup
                 if (_silentSince != since)
                     return;
                 Follow(0, Term);
-                GiveUpProposals(before: long.MaxValue);
+                FailProposals(before: long.MaxValue);
             });
         }
     }
@@ -176,7 +176,7 @@ internal sealed class SimulatedGroup : ITableGroup
     public void Restart(MemoryState snapshot, bool isCompared)
     {
         Replica.Replace(snapshot, endsViews: false);
-        GiveUpProposals(before: long.MaxValue);
+        FailProposals(before: long.MaxValue);
         foreach ((TaskCompletionSource<ExactView?> view, long revision) in _views)
         {
             if (revision <= Reader.Revision && _views.Remove(view))
@@ -205,7 +205,7 @@ internal sealed class SimulatedGroup : ITableGroup
     {
         (_isStopped, LeaderNodeId) = (true, 0);
         Replica.Store.Close();
-        GiveUpProposals(before: long.MaxValue);
+        FailProposals(before: long.MaxValue);
         foreach (TaskCompletionSource<ExactView?> view in _views.Keys)
             view.TrySetException(new TableClosedException(Stopped));
         _changed.Raise();
@@ -232,9 +232,9 @@ internal sealed class SimulatedGroup : ITableGroup
             : new(GroupFailure.NoLeader, NoLeader);
     }
 
-    private void Hear()
+    private void OnHeartbeat()
     {
-        if (!HearsLeader)
+        if (!ReachesLeader)
             return;
         (_silentSince, _commit) = (null, Log.Commit);
         Follow(Log.Leader!._host.NodeId, Log.Term);
@@ -271,13 +271,13 @@ internal sealed class SimulatedGroup : ITableGroup
                     view.SetResult(Replica.OpenView());
             }
         }
-        GiveUpProposals(before: Replica.Applied.Term);
+        FailProposals(before: Replica.Applied.Term);
         Withheld = null;
         _changed.Raise();
     }
 
     /// <param name="before">A term.</param>
-    private void GiveUpProposals(long before)
+    private void FailProposals(long before)
     {
         foreach ((LogEntry entry, TaskCompletionSource<ProposalOutcome> proposer) in _proposals)
         {
