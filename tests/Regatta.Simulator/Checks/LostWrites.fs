@@ -87,7 +87,7 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
     /// A candidate must ask again once the witnesses have stopped the leader site.
     let answered (candidate: Site, _, call: Networking.AnsweredCall) =
         match call.Request, call.Reply with
-        | (:? VoteRequest as request), (:? VoteResponse as reply) when request.Kind = VoteRequest.Types.Kind.Reserve && reply.Refusal = "" ->
+        | (:? VoteRequest as request), (:? VoteResponse as vote) when request.Kind = VoteRequest.Types.Kind.Reserve && vote.Refusal = "" ->
             dropUnreachable ()
 
             for recovery in
