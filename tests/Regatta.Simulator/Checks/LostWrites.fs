@@ -153,7 +153,11 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
 
             for { First = first; Last = last } in lineage.SegmentsOf final.Table do
                 for root in last.Ancestry |> Seq.takeWhile (kept.Contains >> not) |> Seq.tryLast |> Option.toList do
-                    if Seq.append [ root ] kept |> Seq.exists (fun rival -> rival.Parent = root.Parent && isForced rival) then
+                    // A branch that began on older disks can fork before the epoch that replaces it.
+                    let isRestart = lineage.Segments |> Seq.exists (fun segment -> segment.First = root)
+                    let replaces (rival: Commit) = rival.Parent = root.Parent || (isRestart && rival.Epoch.CompareTo last.Epoch > 0)
+
+                    if isForced root || kept |> Seq.exists (fun rival -> isForced rival && replaces rival) then
                         let from = if root.At > first.At then root else first
                         journal.Exemptions.Grant(AsynchronousReplication, final.Table, (from.Revision, last.Revision), (from.At, last.At))
 
