@@ -50,9 +50,9 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
         || max reachable (oracle.UpSince site) + gossipTimeout + 4.0 * oracle.RoundTrip(site, leader) < proposed
 
     let checkForcedEpoch (entry: AppliedEntry) (commit: Commit) =
-        let site, ancestry = commit.Origin, HashSet commit.Ancestry
+        let site = commit.Origin
         let had incident = oracle.Incidents.Contains((site, incident))
-        let missed = lineage.Promotions |> Seq.filter (ancestry.Contains >> not)
+        let missed = lineage.Promotions |> Seq.filter (fun other -> other <> commit && other.Epoch.CompareTo commit.ParentEpoch > 0)
         let outranks (other: Commit) = commit.Epoch.CompareTo other.Epoch > 0
 
         if had ForcedPromotion then
