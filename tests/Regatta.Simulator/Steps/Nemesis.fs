@@ -17,6 +17,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
     let pending = List<Task>()
     let damaged, disks, triggers = DamagedTables(fleet, oracle), Disks(fleet, oracle, lostWrites), Triggers(fleet, oracle)
     let revocations = List<string * Answer>()
+    let mutable refusedInCopy: Site list = []
     let run site line : Task = fleet.Run(site, line)
     let isIdle () = pending.TrueForAll _.IsCompleted
 
@@ -64,10 +65,22 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
 
     let force (site: Site) = run site "site promote --force --yes"
 
-    let refuse (site: Site) (command: string) =
+    let recordRefusal (site: Site) =
         oracle.Incidents.Add((site, RightsRevoked))
         operator.Undo.AddRange [ $"limit set site-tables {site.Name} unlimited --yes"; fleet.Grant site ]
+
+    let refuse (site: Site) (command: string) =
+        recordRefusal site
         fleet.Run(oracle.Leader, command)
+
+    let copyDisks (site: Site) =
+        refusedInCopy <- List.filter oracle.IsRefused fleet.Sites
+        disks.Copy site
+
+    /// Older disks bring back the revocations that the operator has undone since.
+    let restoreDisks (kind: CopyKind) =
+        List.iter recordRefusal refusedInCopy
+        disks.Restore(kind, isIdle ())
 
     let nameWitnesses (choice: int) =
         let others = fleet.Sites |> List.filter (fun site -> site <> oracle.Leader && fleet.PlanOf(site).MayLead)
@@ -198,8 +211,8 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Retire target -> at target (fun site -> if oracle.IsRefused oracle.Leader then Task.CompletedTask else retire site)
         | Distrust target -> at target (fun site -> refuse site $"access revoke group:{site.Name} *")
         | Limit target -> at target (fun site -> refuse site $"limit set site-tables {site.Name} {Layout.kept} --yes")
-        | CopyDisks -> at Leader disks.Copy
-        | RestoreDisks kind -> at Leader (fun _ -> disks.Restore(kind, isIdle ()))
+        | CopyDisks -> at Leader copyDisks
+        | RestoreDisks kind -> at Leader (fun _ -> restoreDisks kind)
         | Backup target -> at target (fun site -> run site $"backup create {backups}")
         | Restore -> at Leader (fun _ -> restore ())
         | Recreate -> at Leader recreate
