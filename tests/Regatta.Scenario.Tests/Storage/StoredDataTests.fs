@@ -67,7 +67,7 @@ let private write (archive: string) (fleet: Fleet) =
                   $"backup create {stored}/backups" ]
 
         do! untilPrints "\"on\"" (fun () -> follower.Run "kv get flag -t staged -o jsonl")
-        // A running release has a deadline, so the answers would depend on the date.
+        // A running release would go on when the data is read.
         do! leader.Run "release pause staged" |> succeeds
         // The backup has flushed the tables. This write is only in the log when the nodes are killed.
         let! revision = leader.Put("logged", "last")
@@ -101,6 +101,9 @@ let private read (archive: string) (fleet: Fleet) =
         let stored = fleet.Path(nonNull (Path.GetFileNameWithoutExtension archive))
         ZipFile.ExtractToDirectory(archive, stored)
         let leader = fleet.LeaderSite(1, site stored "eu").Head
+        // The stored release has a deadline, so the leader site must run on the day on which its data was written.
+        let recorded = File.ReadLines(Path.Combine(stored, "eu.txt")) |> Seq.findBack _.Contains(".time = ")
+        leader.ClockSkew <- System.DateTimeOffset.Parse(recorded.Split('"')[1]).AddMinutes 1. - now ()
         // The follower site starts alone, so its answers come from its own disk.
         let! follower = fleet.Follower(leader, site stored "us")
         do! answersAsRecorded follower (Path.Combine(stored, "us.txt"))
