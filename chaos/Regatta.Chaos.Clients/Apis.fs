@@ -34,34 +34,34 @@ type ITableClient =
 module Calls =
     let bytes (text: string) = ByteString.CopyFromUtf8 text
     let range (prefix: string) = bytes prefix, bytes (prefix[.. prefix.Length - 2] + string (Seq.last prefix + char 1))
-    let first, afterLast = range Layout.prefix
+    let startKey, endKey = range Layout.prefix
     let leaseSeconds = 10L
 
     let headers (token: string) =
-        let all = Metadata()
-        if token <> "" then all.Add("authorization", $"Bearer {token}")
-        all
+        let metadata = Metadata()
+        if token <> "" then metadata.Add("authorization", $"Bearer {token}")
+        metadata
 
-    let timed (clock: TimeProvider) (seconds: float) (token: string) =
+    let withDeadline (clock: TimeProvider) (seconds: float) (token: string) =
         CallOptions(headers token, Nullable(clock.GetUtcNow().UtcDateTime.AddSeconds seconds))
 
-    let within seconds token = timed TimeProvider.System seconds token
+    let withTimeout seconds token = withDeadline TimeProvider.System seconds token
 
     /// Short: a client that waits for a site that is cut off sees nothing meanwhile.
-    let options token = within 2.0 token
+    let options token = withTimeout 2.0 token
 
     /// The same by the clock of an endpoint.
-    let at (endpoint: Endpoint) token = timed endpoint.Clock 2.0 token
+    let optionsFor (endpoint: Endpoint) token = withDeadline endpoint.Clock 2.0 token
 
-    let listing (reply: V1.RangeResponse) =
+    let toListing (reply: V1.RangeResponse) =
         { Revision = int64 reply.Header.Revision
           Content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ] }
 
-    let applied (listing: Listing) ((revision, key, value): Change) =
+    let applyChange (listing: Listing) ((revision, key, value): Change) =
         { Revision = revision; Content = listing.Content.Change(key, fun _ -> value) }
 
     /// None if the call failed or its connection broke.
-    let attempt (call: unit -> Task<'a>) : Task<'a option> =
+    let tryCall (call: unit -> Task<'a>) : Task<'a option> =
         task {
             try
                 let! result = call ()
@@ -75,7 +75,7 @@ module Calls =
         }
 
 type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) =
-    let first, afterLast = Calls.range (defaultArg prefix Layout.prefix)
+    let startKey, endKey = Calls.range (defaultArg prefix Layout.prefix)
     let name = Calls.bytes table
     let kv = V1.KV.KVClient endpoint.V1
     let leases = V1Ext.Leases.LeasesClient endpoint.V1
@@ -86,16 +86,16 @@ type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) 
 
     member _.List(consistency: V1.Consistency) =
         task {
-            let request = V1.RangeRequest(Table = name, Key = first, RangeEnd = afterLast, Consistency = consistency)
-            let! reply = kv.RangeAsync(request, Calls.at endpoint token).ResponseAsync
-            return Calls.listing reply
+            let request = V1.RangeRequest(Table = name, Key = startKey, RangeEnd = endKey, Consistency = consistency)
+            let! reply = kv.RangeAsync(request, Calls.optionsFor endpoint token).ResponseAsync
+            return Calls.toListing reply
         }
 
     interface ITableClient with
         member _.Put(key, value) =
             task {
                 let request = V1.PutRequest(Table = name, Key = Calls.bytes key, Value = Calls.bytes value)
-                let! reply = kv.PutAsync(request, Calls.at endpoint token).ResponseAsync
+                let! reply = kv.PutAsync(request, Calls.optionsFor endpoint token).ResponseAsync
                 return int64 reply.Header.Revision
             }
 
@@ -107,42 +107,42 @@ type V1Table(endpoint: Endpoint, table: string, token: string, ?prefix: string) 
                 use call = kv.Watch(Calls.headers token, cancellationToken = stop)
 
                 let create =
-                    V1.CreateWatch(WatchId = 1L, Table = name, Key = first, RangeEnd = afterLast, StartRevision = uint64 after + 1UL)
+                    V1.CreateWatch(WatchId = 1L, Table = name, Key = startKey, RangeEnd = endKey, StartRevision = uint64 after + 1UL)
 
                 do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
                 let mutable pending = []
-                let mutable ending = None
+                let mutable isCompacted = None
 
-                while ending.IsNone do
+                while isCompacted.IsNone do
                     let! isOpen = call.ResponseStream.MoveNext CancellationToken.None
 
                     if not isOpen then
-                        ending <- Some false
+                        isCompacted <- Some false
                     else
                         let message = call.ResponseStream.Current
                         pending <- pending @ List.ofSeq (Seq.map change message.Events)
 
                         if not (isNull message.End) then
-                            ending <- Some(message.End.Code = int StatusCode.OutOfRange)
+                            isCompacted <- Some(message.End.Code = int StatusCode.OutOfRange)
                         elif not message.More then
                             apply pending
                             pending <- []
 
-                return ending.Value
+                return isCompacted.Value
             }
 
         member _.Lock lock =
             task {
                 let grant = V1Ext.GrantLeaseRequest(Table = name, TtlSeconds = Calls.leaseSeconds)
-                let! lease = leases.GrantAsync(grant, Calls.at endpoint token).ResponseAsync
+                let! lease = leases.GrantAsync(grant, Calls.optionsFor endpoint token).ResponseAsync
                 let request = V1Ext.LockRequest(Table = name, Name = Calls.bytes lock, Lease = lease.Id)
-                let! held = leases.LockAsync(request, Calls.at endpoint token).ResponseAsync
-                let! _ = leases.RevokeAsync(V1Ext.LeaseRequest(Table = name, Id = lease.Id), Calls.at endpoint token).ResponseAsync
-                return Some held.CreateRevision
+                let! acquired = leases.LockAsync(request, Calls.optionsFor endpoint token).ResponseAsync
+                let! _ = leases.RevokeAsync(V1Ext.LeaseRequest(Table = name, Id = lease.Id), Calls.optionsFor endpoint token).ResponseAsync
+                return Some acquired.CreateRevision
             }
 
 type EtcdTable(endpoint: Endpoint, table: string, token: string, ?prefix: string) =
-    let first, afterLast = Calls.range (defaultArg prefix Layout.prefix)
+    let startKey, endKey = Calls.range (defaultArg prefix Layout.prefix)
     let invoker = endpoint.Etcd[table]
     let kv = Etcd.KV.KVClient invoker
     let leases = Etcd.Lease.LeaseClient invoker
@@ -155,15 +155,17 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string, ?prefix: string
         member _.Put(key, value) =
             task {
                 let! reply =
-                    kv.PutAsync(Etcd.PutRequest(Key = Calls.bytes key, Value = Calls.bytes value), Calls.at endpoint token).ResponseAsync
+                    kv
+                        .PutAsync(Etcd.PutRequest(Key = Calls.bytes key, Value = Calls.bytes value), Calls.optionsFor endpoint token)
+                        .ResponseAsync
 
                 return reply.Header.Revision
             }
 
         member _.List() =
             task {
-                let request = Etcd.RangeRequest(Key = first, RangeEnd = afterLast, Serializable = true)
-                let! reply = kv.RangeAsync(request, Calls.at endpoint token).ResponseAsync
+                let request = Etcd.RangeRequest(Key = startKey, RangeEnd = endKey, Serializable = true)
+                let! reply = kv.RangeAsync(request, Calls.optionsFor endpoint token).ResponseAsync
                 let content = Map [ for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() ]
                 return { Revision = reply.Header.Revision; Content = content }
             }
@@ -171,26 +173,28 @@ type EtcdTable(endpoint: Endpoint, table: string, token: string, ?prefix: string
         member _.Watch(after, apply, stop) =
             task {
                 use call = Etcd.Watch.WatchClient(invoker).Watch(Calls.headers token, cancellationToken = stop)
-                let create = Etcd.WatchCreateRequest(Key = first, RangeEnd = afterLast, StartRevision = after + 1L)
+                let create = Etcd.WatchCreateRequest(Key = startKey, RangeEnd = endKey, StartRevision = after + 1L)
                 do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = create))
-                let mutable ending = None
+                let mutable isCompacted = None
 
-                while ending.IsNone do
+                while isCompacted.IsNone do
                     let! isOpen = call.ResponseStream.MoveNext CancellationToken.None
 
-                    if not isOpen then ending <- Some false
-                    elif call.ResponseStream.Current.Canceled then ending <- Some(call.ResponseStream.Current.CompactRevision > 0L)
+                    if not isOpen then isCompacted <- Some false
+                    elif call.ResponseStream.Current.Canceled then isCompacted <- Some(call.ResponseStream.Current.CompactRevision > 0L)
                     else apply (List.ofSeq (Seq.map change call.ResponseStream.Current.Events))
 
-                return ending.Value
+                return isCompacted.Value
             }
 
         member _.Lock lock =
             task {
-                let! lease = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = Calls.leaseSeconds), Calls.at endpoint token).ResponseAsync
+                let! lease =
+                    leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = Calls.leaseSeconds), Calls.optionsFor endpoint token).ResponseAsync
+
                 let request = Etcd.LockRequest(Name = Calls.bytes lock, Lease = lease.ID)
-                let! held = Etcd.Lock.LockClient(invoker).LockAsync(request, Calls.at endpoint token).ResponseAsync
-                let! own = kv.RangeAsync(Etcd.RangeRequest(Key = held.Key), Calls.at endpoint token).ResponseAsync
-                let! _ = leases.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), Calls.at endpoint token).ResponseAsync
-                return own.Kvs |> Seq.tryHead |> Option.map _.CreateRevision
+                let! acquired = Etcd.Lock.LockClient(invoker).LockAsync(request, Calls.optionsFor endpoint token).ResponseAsync
+                let! lockRecord = kv.RangeAsync(Etcd.RangeRequest(Key = acquired.Key), Calls.optionsFor endpoint token).ResponseAsync
+                let! _ = leases.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), Calls.optionsFor endpoint token).ResponseAsync
+                return lockRecord.Kvs |> Seq.tryHead |> Option.map _.CreateRevision
             }

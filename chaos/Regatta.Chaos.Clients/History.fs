@@ -5,14 +5,14 @@ open System.Collections.Generic
 /// The tables of a sequence, and the keys that the checks know.
 module Layout =
     /// It has the anchor from before the first client on, and so has each of its backups.
-    let kept = "kept"
+    let permanentTable = "kept"
     /// Operators delete it and create it again.
-    let recreated = "recreated"
-    let tables = [ kept; recreated ]
+    let recreatedTable = "recreated"
+    let tables = [ permanentTable; recreatedTable ]
     /// Lists and caches have the keys with this prefix. No value is written twice.
     let prefix = "k/"
     /// Written after a megabyte of other keys, so a site that has only a part of the table lacks it.
-    let anchor = prefix + "anchor"
+    let anchorKey = prefix + "anchor"
 
 /// The first and the last moment of something, in microseconds of the run's clock.
 type Period = { Began: int64; Ended: int64 }
@@ -21,14 +21,14 @@ type Period = { Began: int64; Ended: int64 }
 type Listing = { Revision: int64; Content: Map<string, string> }
 
 /// What was observed after a command had ended with exit code 0.
-type Evidence =
+type CommandEffect =
     /// After a promotion: whether the site accepted a write.
     | Leads of bool
     /// After a command that undoes the writes that began after a time: the table, if it answered.
     | Undid of table: string * since: int64 * Listing option
     /// After a deletion: whether the site said that there is no such table.
     | IsGone of bool
-    /// After a backup of all tables: what a restore of Layout.kept from it gave, if it worked.
+    /// After a backup of all tables: what a restore of Layout.permanentTable from it gave, if it worked.
     | Restores of Listing option
 
 /// What a client or an operator saw or did.
@@ -51,30 +51,30 @@ type Event =
     | Reverted of table: string
     | Ran of exitCode: int * printed: string
     /// Its period is that of the command.
-    | Verified of Evidence
+    | Verified of CommandEffect
     | Wiped of site: int
     /// A site runs that may not know yet that it was replaced as the leader site.
     | Split
     /// All sites follow one leader site.
     | Met
 
-/// `By`: the client and the site that it called, or the command line.
-type Entry = { By: string; During: Period; Event: Event }
+/// `Actor`: the client and the site that it called, or the command line.
+type Entry = { Actor: string; During: Period; Event: Event }
 
 /// Records the entries of one sequence. Thread-safe.
 type History(now: unit -> int64) =
     let entries = List<Entry>()
-    let mutable writes = 0
+    let mutable writeCount = 0
 
     member _.Now = now ()
     /// The number of acknowledged writes so far.
-    member _.Writes = lock entries (fun () -> writes)
+    member _.WriteCount = lock entries (fun () -> writeCount)
     member _.Entries = lock entries (fun () -> List.ofSeq entries)
 
-    member _.Add(by: string, during: Period, event: Event) =
+    member _.Add(actor: string, during: Period, event: Event) =
         lock entries (fun () ->
-            if event.IsWritten then writes <- writes + 1
-            entries.Add { By = by; During = during; Event = event })
+            if event.IsWritten then writeCount <- writeCount + 1
+            entries.Add { Actor = actor; During = during; Event = event })
 
     /// Adds something that ends now.
-    member history.Add(by: string, began: int64, event: Event) = history.Add(by, { Began = began; Ended = now () }, event)
+    member history.Add(actor: string, startedAt: int64, event: Event) = history.Add(actor, { Began = startedAt; Ended = now () }, event)

@@ -2,25 +2,25 @@
 module Regatta.Chaos.Operators.HistoryChecks
 
 let private seconds (time: int64) = $"%.1f{float time / 1e6} s"
-let who (entry: Entry) = $"{entry.By} at {seconds entry.During.Began}"
+let describe (entry: Entry) = $"{entry.Actor} at {seconds entry.During.Began}"
 let overlap (a: Period) (b: Period) = a.Began <= b.Ended && b.Began <= a.Ended
 
 /// The first key in which two contents differ.
-let private difference (a: Map<string, string>) (b: Map<string, string>) =
-    let shown key content = Map.tryFind key content |> Option.defaultValue "missing"
+let private firstDifference (a: Map<string, string>) (b: Map<string, string>) =
+    let valueOf key content = Map.tryFind key content |> Option.defaultValue "missing"
     let key = Seq.append a.Keys b.Keys |> Seq.find (fun key -> a.TryFind key <> b.TryFind key)
-    $"{key} is {shown key a} and {shown key b}"
+    $"{key} is {valueOf key a} and {valueOf key b}"
 
 /// Whether two sites may have led at once during a period: from a split until the sites meet.
 let isSplit (history: Entry list) =
-    let meetings =
+    let convergenceTimes =
         [ for entry in history do
               if entry.Event = Met then entry.During.Ended ]
 
     let splits =
         [ for entry in history do
               if entry.Event = Split then
-                  let later = meetings |> List.filter (fun met -> met >= entry.During.Began)
+                  let later = convergenceTimes |> List.filter (fun time -> time >= entry.During.Began)
                   { Began = entry.During.Began; Ended = List.fold min System.Int64.MaxValue later } ]
 
     fun (period: Period) -> List.exists (overlap period) splits
@@ -50,16 +50,17 @@ let revisions (history: Entry list) =
               let first, content = lists[(table, listing.Revision)]
 
               if content <> listing.Content then
-                  $"revision {listing.Revision} of {table} has two contents, for {who first} and {who entry}: "
-                  + difference content listing.Content
+                  $"revision {listing.Revision} of {table} has two contents, for {describe first} and {describe entry}: "
+                  + firstDifference content listing.Content
           | Written(table, revision, key, value) ->
               let first, firstValue = writes[(table, revision)]
 
-              if firstValue <> value then $"revision {revision} of {table} was given to two writes: {who first} and {who entry}"
+              if firstValue <> value then
+                  $"revision {revision} of {table} was given to two writes: {describe first} and {describe entry}"
 
               match lists.TryFind(table, revision) with
               | Some(list, content) when content.TryFind key <> Some value ->
-                  $"revision {revision} of {table} is the write of {key} by {who entry}, but {who list} lacks it"
+                  $"revision {revision} of {table} is the write of {key} by {describe entry}, but {describe list} lacks it"
               | _ -> ()
           | _ -> () ]
 
@@ -72,12 +73,12 @@ let caches (history: Entry list) =
           | Cached(table, cache) ->
               match lists.TryFind(table, cache.Revision) with
               | Some(list, content) when content <> cache.Content ->
-                  $"{who entry} and {who list} differ at revision {cache.Revision} of {table}: {difference cache.Content content}"
+                  $"{describe entry} and {describe list} differ at revision {cache.Revision} of {table}: {firstDifference cache.Content content}"
               | _ -> ()
-          | CacheAtEnd(table, None, _) -> $"{entry.By} could not list {table} in the end"
+          | CacheAtEnd(table, None, _) -> $"{entry.Actor} could not list {table} in the end"
           | CacheAtEnd(table, Some cache, actual) when cache.Content <> actual.Content ->
-              $"{entry.By} at revision {cache.Revision} and {table} at {actual.Revision} differ in the end: "
-              + difference cache.Content actual.Content
+              $"{entry.Actor} at revision {cache.Revision} and {table} at {actual.Revision} differ in the end: "
+              + firstDifference cache.Content actual.Content
           | _ -> () ]
 
 /// R1: a lock has a higher fencing number than all that were granted before it was asked for. Locks that are taken while two sites lead
@@ -97,7 +98,7 @@ let fences (history: Entry list) =
 
           match List.tryFindBack isHigher locks with
           | Some(earlier, _, higher) when not (isSplit entry.During) ->
-              $"the fencing number of {table} fell from {higher} ({who earlier}) to {fence} ({who entry})"
+              $"the fencing number of {table} fell from {higher} ({describe earlier}) to {fence} ({describe entry})"
           | _ -> () ]
 
 /// R1: a session reads its own write, or is told that it has ended. A revert is an ordinary change, which may delete the key. Writes
@@ -111,16 +112,16 @@ let sessions (history: Entry list) =
               let since = { entry.During with Began = written }
 
               if not (history |> List.exists (fun other -> other.Event = Reverted table && overlap other.During since)) then
-                  $"{who entry} missed its own write to {table} from {seconds written}, and was not told"
+                  $"{describe entry} missed its own write to {table} from {seconds written}, and was not told"
           | _ -> () ]
 
 /// R2: no answer lacks the key that the table always had.
-let emptyAnswers (history: Entry list) =
+let emptyResponses (history: Entry list) =
     [ for entry in history do
           match entry.Event with
           | Listed(table, listing)
-          | Cached(table, listing) when table = Layout.kept && not (listing.Content.ContainsKey Layout.anchor) ->
-              $"{who entry} got {listing.Content.Count} keys of {table} at revision {listing.Revision}, without {Layout.anchor}"
+          | Cached(table, listing) when table = Layout.permanentTable && not (listing.Content.ContainsKey Layout.anchorKey) ->
+              $"{describe entry} got {listing.Content.Count} keys of {table} at revision {listing.Revision}, without {Layout.anchorKey}"
           | _ -> () ]
 
 /// R4: a site that has refused a revoked token never accepts it again, unless it loses its disk. In the end no site accepts it.
@@ -144,11 +145,11 @@ let tokens (history: Entry list) =
 
               match refusal with
               | Some refusal when refusal.During.Ended < entry.During.Began ->
-                  $"the revoked token of {owner} was refused ({who refusal}), and then accepted ({who entry})"
+                  $"the revoked token of {owner} was refused ({describe refusal}), and then accepted ({describe entry})"
               | _ -> ()
           | TokenAtEnd(_, owner, true) ->
               for revoked in Option.toList (firstAfter 0L (Revoked owner)) do
-                  $"{entry.By} accepts the token of {owner} in the end, after {who revoked}"
+                  $"{entry.Actor} accepts the token of {owner} in the end, after {describe revoked}"
           | _ -> () ]
 
 /// R3: a command that ends with exit code 0 did what it printed. The tables of a site that was replaced as the leader site may be replaced
@@ -156,52 +157,52 @@ let tokens (history: Entry list) =
 let commands (history: Entry list) =
     let isSplit = isSplit history
 
-    let survivors table since (command: Entry) (after: Listing) =
+    let survivingWrites table since (command: Entry) (after: Listing) =
         [ for entry in history do
               match entry.Event with
               | Written(other, _, key, value) when other = table && after.Content.TryFind key = Some value ->
-                  if entry.During.Began > since && entry.During.Ended < command.During.Began then $"{key} from {who entry}"
+                  if entry.During.Began > since && entry.During.Ended < command.During.Began then $"{key} from {describe entry}"
               | _ -> () ]
 
     [ for entry in history do
-          let wrong what = $"`{entry.By}` at {seconds entry.During.Began} ended with exit code 0, but %s{what}"
+          let violation what = $"`{entry.Actor}` at {seconds entry.During.Began} ended with exit code 0, but %s{what}"
 
           match entry.Event with
-          | Verified(Leads false) -> wrong "the site accepts no writes"
-          | Verified(Restores None) -> wrong $"{Layout.kept} cannot be restored from the backup"
-          | Verified(Restores(Some listing)) when not (listing.Content.ContainsKey Layout.anchor) ->
-              wrong $"the backup lacks {Layout.anchor}"
+          | Verified(Leads false) -> violation "the site accepts no writes"
+          | Verified(Restores None) -> violation $"{Layout.permanentTable} cannot be restored from the backup"
+          | Verified(Restores(Some listing)) when not (listing.Content.ContainsKey Layout.anchorKey) ->
+              violation $"the backup lacks {Layout.anchorKey}"
           | Verified _ when isSplit entry.During -> ()
-          | Verified(IsGone false) -> wrong "the table is still there"
-          | Verified(Undid(table, _, None)) -> wrong $"{table} does not answer"
+          | Verified(IsGone false) -> violation "the table is still there"
+          | Verified(Undid(table, _, None)) -> violation $"{table} does not answer"
           | Verified(Undid(table, since, Some after)) ->
-              for survivor in List.truncate 1 (survivors table since entry after) do
-                  wrong $"{table} still has {survivor}"
+              for survivor in List.truncate 1 (survivingWrites table since entry after) do
+                  violation $"{table} still has {survivor}"
           | _ -> () ]
 
 /// With witnesses: once a leader site has acknowledged a write, no former one answers a write or a global read that began later.
 /// `rankOf`: for a table's revision, a value that grows from each leader site to the next; None: unknown.
 let oneLeaderSite (rankOf: string -> int64 -> 'rank option when 'rank :> System.IComparable<'rank>) (history: Entry list) =
-    let answers =
+    let responses =
         [ for entry in history do
               match entry.Event with
               | Written(table, revision, _, _)
               | ReadGlobally(table, revision) -> for rank in Option.toList (rankOf table revision) -> entry, table, rank
               | _ -> () ]
 
-    [ for entry, table, rank in answers do
+    [ for entry, table, rank in responses do
           let isSuccessor (earlier: Entry, other, higher: 'rank) =
               earlier.During.Ended < entry.During.Began && earlier.Event.IsWritten && other = table && higher.CompareTo rank > 0
 
-          for earlier, _, _ in Option.toList (List.tryFind isSuccessor answers) do
-              $"a former leader site has answered {who entry} with %0A{entry.Event}, after {who earlier} got %0A{earlier.Event}" ]
+          for earlier, _, _ in Option.toList (List.tryFind isSuccessor responses) do
+              $"a former leader site has answered {describe entry} with %0A{entry.Event}, after {describe earlier} got %0A{earlier.Event}" ]
 
 let private all =
     [ "revisions", revisions
       "caches", caches
       "fences", fences
       "sessions", sessions
-      "empty answers", emptyAnswers
+      "empty answers", emptyResponses
       "tokens", tokens
       "commands", commands ]
 
@@ -209,8 +210,8 @@ let private all =
 let findings (history: Entry list) = [ for name, check in all -> name, check history ] |> List.filter (snd >> List.isEmpty >> not)
 
 /// What happened too rarely for the checks to mean something.
-let lacks (history: Entry list) =
-    let needs: (string * int * (Event -> bool)) list =
+let coverageGaps (history: Entry list) =
+    let requirements: (string * int * (Event -> bool)) list =
         [ "acknowledged writes", 20, _.IsWritten
           "lists", 20, _.IsListed
           "messages of watches", 20, _.IsCached
@@ -224,6 +225,6 @@ let lacks (history: Entry list) =
           | Ran(0, _) -> true
           | _ -> false) ]
 
-    [ for what, least, counts in needs do
-          let count = history |> List.filter (fun entry -> counts entry.Event) |> List.length
-          if count < least then $"{count} {what}, not {least}" ]
+    [ for what, minCount, matches in requirements do
+          let count = history |> List.filter (fun entry -> matches entry.Event) |> List.length
+          if count < minCount then $"{count} {what}, not {minCount}" ]

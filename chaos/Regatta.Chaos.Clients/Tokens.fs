@@ -16,8 +16,11 @@ module Tokens =
             let add (caller: string option) (rule: V1Ext.AccessRule) =
                 task {
                     let request = V1Ext.CreateTokenRequest(Who = rule.Who)
-                    let! created = access.CreateTokenAsync(request, Calls.timed leader.Clock 60.0 (defaultArg caller "")).ResponseAsync
-                    let! _ = access.GrantAsync(rule, Calls.timed leader.Clock 60.0 (defaultArg caller created.Token)).ResponseAsync
+
+                    let! created =
+                        access.CreateTokenAsync(request, Calls.withDeadline leader.Clock 60.0 (defaultArg caller "")).ResponseAsync
+
+                    let! _ = access.GrantAsync(rule, Calls.withDeadline leader.Clock 60.0 (defaultArg caller created.Token)).ResponseAsync
                     return rule.Who, created.Token
                 }
 
@@ -32,8 +35,8 @@ module Tokens =
     let isAccepted (site: Endpoint) (token: string) : Task<bool> =
         task {
             try
-                let request = V1.RangeRequest(Table = Calls.bytes Layout.kept, Key = Calls.bytes Layout.anchor)
-                let! _ = V1.KV.KVClient(site.V1).RangeAsync(request, Calls.at site token).ResponseAsync
+                let request = V1.RangeRequest(Table = Calls.bytes Layout.permanentTable, Key = Calls.bytes Layout.anchorKey)
+                let! _ = V1.KV.KVClient(site.V1).RangeAsync(request, Calls.optionsFor site token).ResponseAsync
                 return true
             with :? RpcException as e when e.StatusCode = StatusCode.Unauthenticated || e.StatusCode = StatusCode.PermissionDenied ->
                 return false

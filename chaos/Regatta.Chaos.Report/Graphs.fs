@@ -2,25 +2,25 @@ namespace Regatta.Chaos.Report
 
 /// The elements that the page's script draws into.
 module internal Graphs =
-    let private place name = Html.element "div" [ "id", name ] []
+    let private placeholder name = Html.element "div" [ "id", name ] []
 
-    let private key names =
-        let item (kind, text) = Html.element "li" [] [ Html.classed "span" $"key {kind}" []; Text text ]
-        Html.classed "ul" "legend" (names |> List.map item)
+    let private legend names =
+        let item (cssClass, text) = Html.element "li" [] [ Html.withClass "span" $"key {cssClass}" []; Text text ]
+        Html.withClass "ul" "legend" (names |> List.map item)
 
-    let private section name title note key content =
-        Html.element "section" [ "id", name ] ([ Html.plain "h2" title; Html.classed "p" "quiet" [ Text note ]; key ] @ content)
+    let private section name title note legend content =
+        Html.element "section" [ "id", name ] ([ Html.withText "h2" title; Html.withClass "p" "quiet" [ Text note ]; legend ] @ content)
 
     let private outcomes = [ "answered", "answered"; "refused", "refused"; "unknown", "unknown" ]
 
     /// Stays at the top: an overview of the run, the selected time range, and links to the sections.
-    let bar =
+    let navBar =
         let link name title = Html.element "a" [ "href", $"#{name}" ] [ Text title ]
 
-        Html.classed
+        Html.withClass
             "nav"
             "bar"
-            [ Html.classed
+            [ Html.withClass
                   "div"
                   "links"
                   [ link "timeline" "Timeline"
@@ -30,23 +30,23 @@ module internal Graphs =
                     link "faults" "Faults"
                     Html.element "span" [ "id", "selected" ] []
                     Html.element "button" [ "id", "reset"; "type", "button" ] [ Text "Whole run" ] ]
-              place "overview" ]
+              placeholder "overview" ]
 
     let timeline =
         section
             "timeline"
             "Timeline"
             "Drag over any graph to select a time, and everything follows; a double click shows the whole run again. Below 30 seconds the sampled calls are drawn one by one."
-            (key (outcomes @ [ "fault", "fault"; "up", "node ready"; "starting", "node starting"; "gone", "node ended or stopped" ]))
-            [ place "lanes" ]
+            (legend (outcomes @ [ "fault", "fault"; "up", "node ready"; "starting", "node starting"; "gone", "node ended or stopped" ]))
+            [ placeholder "lanes" ]
 
     let rates =
         section
             "rates"
             "Rates and latencies"
             "On the left operations per second by outcome, on the right latencies of the answered ones (logarithmic). Where a point covers more than a second it has the mean of the rates and of p50, the worst of p99 and max."
-            (key (outcomes @ [ "p50", "p50"; "p99", "p99"; "max", "max"; "shade", "fault" ]))
-            [ place "kinds" ]
+            (legend (outcomes @ [ "p50", "p50"; "p99", "p99"; "max", "max"; "shade", "fault" ]))
+            [ placeholder "kinds" ]
 
     let lag =
         section
@@ -54,7 +54,7 @@ module internal Graphs =
             "Lag"
             "How far behind the leader site, in milliseconds and in revisions. A gap: it could not be said."
             (Html.element "ul" [ "id", "lag-key"; "class", "legend" ] [])
-            [ place "lags" ]
+            [ placeholder "lags" ]
 
     let operations =
         section

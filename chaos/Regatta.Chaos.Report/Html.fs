@@ -10,7 +10,7 @@ type internal Html =
     | Asset of string
 
 module internal Html =
-    let private withoutEnd = set [ "meta" ]
+    let private voidElements = set [ "meta" ]
 
     let rec write (page: TextWriter) html =
         match html with
@@ -25,17 +25,17 @@ module internal Html =
             page.Write ">"
             content |> List.iter (write page)
 
-            if not (withoutEnd.Contains name) then page.Write $"</{name}>"
+            if not (voidElements.Contains name) then page.Write $"</{name}>"
 
     let element name attributes content = Element(name, attributes, content)
 
     /// An element with a class and nothing else.
-    let classed name kind content = Element(name, [ "class", kind ], content)
+    let withClass name cssClass content = Element(name, [ "class", cssClass ], content)
 
-    let plain name text = Element(name, [], [ Text text ])
+    let withText name text = Element(name, [], [ Text text ])
 
     /// A table from its headings and its rows.
-    let table kind (headings: string list) rows =
+    let table cssClass (headings: string list) rows =
         let heading (text: string) = Element("th", [ "scope", "col" ], [ Text text ])
 
-        classed "table" kind [ Element("thead", [], [ Element("tr", [], headings |> List.map heading) ]); Element("tbody", [], rows) ]
+        withClass "table" cssClass [ Element("thead", [], [ Element("tr", [], headings |> List.map heading) ]); Element("tbody", [], rows) ]

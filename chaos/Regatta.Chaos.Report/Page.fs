@@ -39,7 +39,7 @@ module Page =
               Html.element "meta" [ "http-equiv", "Content-Security-Policy"; "content", policy () ] []
               Html.element "meta" [ "name", "viewport"; "content", "width=device-width" ] []
               Html.element "meta" [ "name", "color-scheme"; "content", "light dark" ] []
-              Html.plain "title" (title record)
+              Html.withText "title" (title record)
               Html.element "style" [] [ Asset style.Value ] ]
 
     let private body record =
@@ -50,11 +50,11 @@ module Page =
         Html.element
             "body"
             []
-            [ Head.draw record
-              Graphs.bar
+            [ Head.render record
+              Graphs.navBar
               Html.element "main" [] sections
               Html.element "div" [ "id", "tip"; "hidden", "" ] []
-              Html.element "script" [ "id", "data"; "type", "application/json" ] [ Asset(PageData.make record) ]
+              Html.element "script" [ "id", "data"; "type", "application/json" ] [ Asset(PageData.toJson record) ]
               Html.element "script" [] [ Asset script.Value ] ]
 
     /// Writes the page; replaces an existing file.

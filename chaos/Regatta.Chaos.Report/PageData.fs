@@ -7,16 +7,16 @@ open System.Text
 open System.Text.Json
 
 /// A list of all distinct texts; rows refer to them by index.
-type private Texts() =
-    let places = Dictionary<string, int>()
+type private StringTable() =
+    let indexes = Dictionary<string, int>()
     let texts = List<string>()
     member _.All = texts
 
-    member _.Place(text: string) =
-        match places.TryGetValue text with
-        | true, place -> place
+    member _.Intern(text: string) =
+        match indexes.TryGetValue text with
+        | true, index -> index
         | _ ->
-            places[text] <- texts.Count
+            indexes[text] <- texts.Count
             texts.Add text
             texts.Count - 1
 
@@ -24,7 +24,7 @@ type private Texts() =
 /// &, so it can be in a script block. Read by report.js (data.js).
 module internal PageData =
     /// Texts of a sampled call are shortened to this many characters; those of a failing history are complete.
-    let private shown = 160
+    let private maxTextLength = 160
 
     let private number (json: Utf8JsonWriter) (digits: int) (value: float) =
         if Double.IsFinite value then json.WriteNumberValue(Math.Round(value, digits)) else json.WriteNullValue()
@@ -42,21 +42,21 @@ module internal PageData =
 
         json.WriteEndArray()
 
-    let private fault (json: Utf8JsonWriter) (texts: Texts) (fault: Fault) =
-        json.WriteNumberValue(texts.Place fault.Kind)
-        json.WriteNumberValue(texts.Place fault.Target)
+    let private fault (json: Utf8JsonWriter) (texts: StringTable) (fault: Fault) =
+        json.WriteNumberValue(texts.Intern fault.Kind)
+        json.WriteNumberValue(texts.Intern fault.Target)
         seconds json fault.From
         seconds json fault.Until
-        json.WriteNumberValue(texts.Place fault.Note)
+        json.WriteNumberValue(texts.Intern fault.Note)
 
-    let private event (json: Utf8JsonWriter) (texts: Texts) (event: NodeEvent) =
-        json.WriteNumberValue(texts.Place event.Node)
+    let private event (json: Utf8JsonWriter) (texts: StringTable) (event: NodeEvent) =
+        json.WriteNumberValue(texts.Intern event.Node)
         seconds json event.At
-        json.WriteNumberValue(texts.Place event.What)
+        json.WriteNumberValue(texts.Intern event.What)
 
-    let private rate (json: Utf8JsonWriter) (texts: Texts) (second: Second) =
+    let private rate (json: Utf8JsonWriter) (texts: StringTable) (second: RateSample) =
         json.WriteNumberValue second.At
-        json.WriteNumberValue(texts.Place second.Kind)
+        json.WriteNumberValue(texts.Intern second.Kind)
         json.WriteNumberValue second.Answered
         json.WriteNumberValue second.Refused
         json.WriteNumberValue second.Unknown
@@ -70,28 +70,28 @@ module internal PageData =
         | Refused -> 1
         | Unknown -> 2
 
-    let private call (json: Utf8JsonWriter) (texts: Texts) (text: string -> string) (call: Call) =
+    let private call (json: Utf8JsonWriter) (texts: StringTable) (text: string -> string) (call: Call) =
         for part in [ call.Client; call.Node; call.Kind; text call.What; text call.Answer ] do
-            json.WriteNumberValue(texts.Place part)
+            json.WriteNumberValue(texts.Intern part)
 
         json.WriteNumberValue(outcome call.Outcome)
         seconds json call.Began
         seconds json call.Ended
 
-    let private lag (json: Utf8JsonWriter) (texts: Texts) (lag: Lag) =
+    let private lag (json: Utf8JsonWriter) (texts: StringTable) (lag: Lag) =
         number json 2 lag.At
-        json.WriteNumberValue(texts.Place lag.Node)
+        json.WriteNumberValue(texts.Intern lag.Node)
         json.WriteNumberValue lag.Revisions
         milliseconds json (lag.Milliseconds |> Option.defaultValue nan)
 
     let private write (json: Utf8JsonWriter) (record: RunRecord) =
-        let texts = Texts()
+        let texts = StringTable()
         json.WriteStartObject()
         json.WriteNumber("length", (if Double.IsFinite record.Length then record.Length else 0.0))
         rows json "faults" record.Faults (fault json texts)
         rows json "events" record.Nodes (event json texts)
         rows json "rates" record.Rates (rate json texts)
-        rows json "calls" record.Calls (call json texts (Show.cut shown))
+        rows json "calls" record.Calls (call json texts (Show.truncate maxTextLength))
         rows json "core" (record.Failures |> List.collect _.Core) (call json texts id)
         rows json "lags" record.Lags (lag json texts)
         json.WriteStartArray "texts"
@@ -99,7 +99,7 @@ module internal PageData =
         json.WriteEndArray()
         json.WriteEndObject()
 
-    let make record =
+    let toJson record =
         use memory = new MemoryStream()
 
         do

@@ -19,7 +19,7 @@ type Fault = { Kind: string; Target: string; From: float; Until: float; Note: st
 type NodeEvent = { Node: string; At: float; What: string }
 
 /// The operations of one kind that ended in one second: their number by outcome, and the latencies of the answered ones in milliseconds.
-type Second =
+type RateSample =
     { At: int
       Kind: string
       Answered: int
@@ -56,7 +56,7 @@ type Check = { Name: string; Verdict: Verdict; Looked: string; Found: string lis
 type Failure = { Check: string; Why: string; Core: Call list }
 
 /// How often a kind of fault was injected successfully. A record has all kinds of faults, also those with 0.
-type Count = { Kind: string; Times: int; What: string }
+type FaultCount = { Kind: string; Times: int; What: string }
 
 /// All data of the report. Length is in seconds; Sites has the number of nodes of each site, the leader site first; Calls is a sample,
 /// Operations has all.
@@ -74,34 +74,34 @@ type RunRecord =
       Planted: string option
       Checks: Check list
       Faults: Fault list
-      FaultCounts: Count list
+      FaultCounts: FaultCount list
       Nodes: NodeEvent list
-      Rates: Second list
+      Rates: RateSample list
       Calls: Call list
       Lags: Lag list
       Failures: Failure list }
 
 /// System.Text.Json supports no unions: a union without fields is written as its case's name.
-module private Named =
+module private UnionNames =
     let outcomes = [ "answered", Answered; "refused", Refused; "unknown", Unknown ]
     let verdicts = [ "passed", Passed; "failed", Failed; "void", Void ]
 
     let case cases (name: string) =
-        match cases |> List.tryFind (fun (known, _) -> known = name) with
+        match cases |> List.tryFind (fun (candidate, _) -> candidate = name) with
         | Some(_, case) -> case
         | None -> raise (JsonException $"\"{name}\" is none of {cases |> List.map fst}")
 
-    let name cases case = cases |> List.find (fun (_, known) -> known = case) |> fst
+    let name cases case = cases |> List.find (fun (_, candidate) -> candidate = case) |> fst
 
 type private OutcomeConverter() =
     inherit JsonConverter<Outcome>()
-    override _.Read(reader, _, _) = reader.GetString() |> string |> Named.case Named.outcomes
-    override _.Write(writer, value, _) = writer.WriteStringValue(Named.name Named.outcomes value)
+    override _.Read(reader, _, _) = reader.GetString() |> string |> UnionNames.case UnionNames.outcomes
+    override _.Write(writer, value, _) = writer.WriteStringValue(UnionNames.name UnionNames.outcomes value)
 
 type private VerdictConverter() =
     inherit JsonConverter<Verdict>()
-    override _.Read(reader, _, _) = reader.GetString() |> string |> Named.case Named.verdicts
-    override _.Write(writer, value, _) = writer.WriteStringValue(Named.name Named.verdicts value)
+    override _.Read(reader, _, _) = reader.GetString() |> string |> UnionNames.case UnionNames.verdicts
+    override _.Write(writer, value, _) = writer.WriteStringValue(UnionNames.name UnionNames.verdicts value)
 
 /// run.json: a record on disk, from which the page can be generated again.
 [<CompilationRepresentation(CompilationRepresentationFlags.ModuleSuffix)>]

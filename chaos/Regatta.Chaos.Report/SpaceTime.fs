@@ -3,22 +3,22 @@ namespace Regatta.Chaos.Report
 open System
 
 /// The position of a call of a failing history in the diagram: its row, start and end.
-type private Placed = { Number: int; Call: Call; Row: int; First: int; Last: int }
+type private CallLayout = { Number: int; Call: Call; Row: int; First: int; Last: int }
 
 /// A diagram of a failing history. Time runs to the right, and every client has a row (several if its own calls overlap). Only the order of
 /// starts and ends matters, so distances depend on the labels.
 module internal SpaceTime =
     let private gutter = 150.0
-    let private narrowest = 1156.0
+    let private minWidth = 1156.0
     let private rowHeight = 58.0
     let private top = 26.0
     let private step = 30.0
-    let private perLetter = 7.0
-    let private letters = 34
+    let private charWidth = 7.0
+    let private maxLabelLength = 34
 
     /// The rows: each with its client and its calls in order. A call is put into the first free row of its client.
     let private rows (calls: (int * Call) list) =
-        let place (rows: (int * Call) list list) (number, call: Call) =
+        let assignRow (rows: (int * Call) list list) (number, call: Call) =
             let free = rows |> List.tryFindIndex (fun row -> (snd (List.head row)).Ended <= call.Began)
 
             match free with
@@ -28,21 +28,21 @@ module internal SpaceTime =
         calls
         |> List.groupBy (fun (_, call) -> call.Client)
         |> List.sortBy fst
-        |> List.collect (fun (client, calls) -> calls |> List.fold place [] |> List.map (fun row -> client, List.rev row))
+        |> List.collect (fun (client, calls) -> calls |> List.fold assignRow [] |> List.map (fun row -> client, List.rev row))
 
-    let private what placed = Show.cut letters $"{placed.Number}  {placed.Call.What}"
-    let private answer placed = Show.cut letters $"→ {placed.Call.Answer}"
-    let private room placed = perLetter * float (max (what placed).Length (answer placed).Length) + 14.0
+    let private requestLabel placed = Show.truncate maxLabelLength $"{placed.Number}  {placed.Call.What}"
+    let private responseLabel placed = Show.truncate maxLabelLength $"→ {placed.Call.Answer}"
+    let private labelWidth placed = charWidth * float (max (requestLabel placed).Length (responseLabel placed).Length) + 14.0
 
-    let private place (calls: Call list) =
-        let moments =
+    let private layOut (calls: Call list) =
+        let times =
             calls
             |> List.collect (fun call -> [ call.Began; call.Ended ])
             |> List.filter Double.IsFinite
             |> List.distinct
             |> List.sort
 
-        let at moment = moments |> List.tryFindIndex ((=) moment) |> Option.defaultValue moments.Length
+        let indexOf time = times |> List.tryFindIndex ((=) time) |> Option.defaultValue times.Length
 
         let placed =
             calls
@@ -55,30 +55,32 @@ module internal SpaceTime =
                     { Number = index + 1
                       Call = call
                       Row = row
-                      First = at call.Began
-                      Last = at call.Ended }))
+                      First = indexOf call.Began
+                      Last = indexOf call.Ended }))
 
-        moments, placed
+        times, placed
 
     /// The position of each time, and finally of the right edge. Labels do not overlap the next call of the row.
-    let private positions (moments: float list) placed =
+    let private positions (times: float list) placed =
         let next call = placed |> List.filter (fun other -> other.Row = call.Row && other.First > call.First) |> List.map _.First
-        let until = placed |> List.map (fun call -> call, (next call |> List.fold min moments.Length))
-        let x = Array.create (moments.Length + 1) gutter
+        let until = placed |> List.map (fun call -> call, (next call |> List.fold min times.Length))
+        let x = Array.create (times.Length + 1) gutter
 
-        for moment in 1 .. moments.Length do
-            let needed = until |> List.filter (fun (_, next) -> next = moment) |> List.map (fun (call, _) -> x[call.First] + room call)
-            x[moment] <- List.fold max (x[moment - 1] + step) needed
+        for time in 1 .. times.Length do
+            let needed =
+                until |> List.filter (fun (_, next) -> next = time) |> List.map (fun (call, _) -> x[call.First] + labelWidth call)
 
-        let stretch = max 1.0 ((narrowest - gutter) / (x[moments.Length] - gutter))
+            x[time] <- List.fold max (x[time - 1] + step) needed
+
+        let stretch = max 1.0 ((minWidth - gutter) / (x[times.Length] - gutter))
         x |> Array.map (fun x -> gutter + (x - gutter) * stretch)
 
     let private number (value: float) = value.ToString "0.#"
 
-    let private text kind x y content = Html.element "text" [ "class", kind; "x", number x; "y", number y ] [ Text content ]
+    let private text cssClass x y content = Html.element "text" [ "class", cssClass; "x", number x; "y", number y ] [ Text content ]
 
-    let private line kind x1 y1 x2 y2 =
-        Html.element "line" [ "class", kind; "x1", number x1; "y1", number y1; "x2", number x2; "y2", number y2 ] []
+    let private line cssClass x1 y1 x2 y2 =
+        Html.element "line" [ "class", cssClass; "x1", number x1; "y1", number y1; "x2", number x2; "y2", number y2 ] []
 
     let private drawCall (x: float array) placed =
         let y = top + float placed.Row * rowHeight
@@ -98,39 +100,41 @@ module internal SpaceTime =
 
         let call = placed.Call
 
-        let whole =
-            $"{placed.Number}: {call.Client} at {call.Node}: {call.What} → {call.Answer} ({Show.moment call.Began} to {Show.moment call.Ended})"
+        let tooltip =
+            $"{placed.Number}: {call.Client} at {call.Node}: {call.What} → {call.Answer} ({Show.timestamp call.Began} to {Show.timestamp call.Ended})"
 
         Html.element
             "g"
             []
-            [ Html.plain "title" whole
+            [ Html.withText "title" tooltip
               bar
-              text "what" left (y + 15.0) (what placed)
-              text "answer" left (y + 46.0) (answer placed) ]
+              text "what" left (y + 15.0) (requestLabel placed)
+              text "answer" left (y + 46.0) (responseLabel placed) ]
 
     /// The times along the top, as far as they fit.
-    let private axis bottom (moments: float list) (x: float array) =
-        let label (drawn, from) (index, moment) =
+    let private axis bottom (times: float list) (x: float array) =
+        let label (drawn, from) (index, time) =
             let tick = line "tick" x[index] 18.0 x[index] bottom
 
             if x[index] >= from then
-                text "moment" x[index] 12.0 (Show.moment moment) :: tick :: drawn, x[index] + 72.0
+                text "moment" x[index] 12.0 (Show.timestamp time) :: tick :: drawn, x[index] + 72.0
             else
                 tick :: drawn, from
 
-        moments |> List.indexed |> List.fold label ([], 0.0) |> fst
+        times |> List.indexed |> List.fold label ([], 0.0) |> fst
 
-    let draw (calls: Call list) =
-        let moments, placed = place calls
-        let x = positions moments placed
+    let render (calls: Call list) =
+        let times, placed = layOut calls
+        let x = positions times placed
         let lanes = rows (List.indexed calls) |> List.map fst
         let bottom = top + float lanes.Length * rowHeight
-        let width = x[moments.Length] + 10.0
+        let width = x[times.Length] + 10.0
 
         let lane (row, client) =
             let y = top + float row * rowHeight
-            [ line "lane" 0.0 (y + rowHeight - 2.0) width (y + rowHeight - 2.0); text "client" 4.0 (y + 30.0) (Show.cut 20 client) ]
+
+            [ line "lane" 0.0 (y + rowHeight - 2.0) width (y + rowHeight - 2.0)
+              text "client" 4.0 (y + 30.0) (Show.truncate 20 client) ]
 
         Html.element
             "svg"
@@ -139,6 +143,6 @@ module internal SpaceTime =
               "height", number (bottom + 4.0)
               "role", "img"
               "aria-label", "The calls of the failing history, by client" ]
-            [ yield! axis bottom moments x
+            [ yield! axis bottom times x
               yield! lanes |> List.indexed |> List.collect lane
               yield! placed |> List.map (drawCall x) ]

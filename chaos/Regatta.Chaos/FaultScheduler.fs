@@ -8,32 +8,32 @@ open System.Threading.Tasks
 /// A shuffled list of faults that is repeated, so that each kind is as frequent as any other. Several schedulers can share it. Thread-safe.
 type FaultSchedule(kinds: Nemesis list, seed: int) =
     let gate = obj ()
-    let draw = Random seed
-    let waiting = Queue<Nemesis>()
+    let rng = Random seed
+    let queue = Queue<Nemesis>()
 
     member _.IsEmpty = kinds.IsEmpty
 
     /// The next kind of fault, and its random seed.
     member _.Next() =
         lock gate (fun () ->
-            if waiting.Count = 0 then
-                for nemesis in kinds |> List.sortBy (fun _ -> draw.Next()) do
-                    waiting.Enqueue nemesis
+            if queue.Count = 0 then
+                for nemesis in kinds |> List.sortBy (fun _ -> rng.Next()) do
+                    queue.Enqueue nemesis
 
-            waiting.Dequeue(), draw.Next())
+            queue.Dequeue(), rng.Next())
 
 module FaultScheduler =
-    let private betweenSites = [ "isolate-site"; "isolate-follower-node"; "isolate-source"; "left-behind"; "slow-follower" ]
+    let private crossSiteFaults = [ "isolate-site"; "isolate-follower-node"; "isolate-source"; "left-behind"; "slow-follower" ]
 
     /// The fault's row in the report's timeline: that of its node, or a shared one.
     let private lane (context: FaultContext) (nemesis: Nemesis) (target: string) =
-        let begins (prefix: string) = nemesis.Name.StartsWith(prefix, StringComparison.Ordinal)
+        let hasPrefix (prefix: string) = nemesis.Name.StartsWith(prefix, StringComparison.Ordinal)
 
         if context.Fleet.Hosts |> List.exists (fun host -> host.Name = target) then
             target
-        elif begins "client-" || nemesis.Name = "isolate-clients" then
+        elif hasPrefix "client-" || nemesis.Name = "isolate-clients" then
             "link of clients"
-        elif List.exists begins [ "site-"; "relay-"; "wan-" ] || List.contains nemesis.Name betweenSites then
+        elif List.exists hasPrefix [ "site-"; "relay-"; "wan-" ] || List.contains nemesis.Name crossSiteFaults then
             "link between sites"
         elif nemesis.Lane = Network then
             "link within a site"
@@ -42,32 +42,32 @@ module FaultScheduler =
         else
             "tables, leaders, clocks"
 
-    let private inflict (context: FaultContext) (nemesis: Nemesis) (stop: CancellationToken) =
+    let private inject (context: FaultContext) (nemesis: Nemesis) (stop: CancellationToken) =
         task {
-            let from = context.Journal.Clock.Seconds
-            context.Journal.Say $"{nemesis.Name} begins"
-            let! fault = nemesis.Inflict context
+            let startedAt = context.Journal.Clock.Seconds
+            context.Journal.Log $"{nemesis.Name} begins"
+            let! fault = nemesis.Inject context
 
             try
-                do! Task.Delay(fault.Lasts, TimeProvider.System, stop)
+                do! Task.Delay(fault.HoldTime, TimeProvider.System, stop)
             with :? OperationCanceledException ->
                 ()
 
-            let! came = fault.Heal()
-            context.Journal.Fault(nemesis.Name, lane context nemesis fault.Target, from, fault.Target, came)
+            let! outcome = fault.Heal()
+            context.Journal.RecordFault(nemesis.Name, lane context nemesis fault.Target, startedAt, fault.Target, outcome)
         }
 
     /// Injects faults until it is stopped, and heals all of them.
-    let play (context: Random -> FaultContext) (schedule: FaultSchedule) (stop: CancellationToken) : Task =
+    let run (context: Random -> FaultContext) (schedule: FaultSchedule) (stop: CancellationToken) : Task =
         task {
             while not (stop.IsCancellationRequested || schedule.IsEmpty) do
                 let nemesis, seed = schedule.Next()
-                let draw = Random seed
+                let rng = Random seed
 
                 try
-                    do! inflict (context draw) nemesis stop
-                    do! Task.Delay(Nemesis.between draw 0.2 2.0, TimeProvider.System, stop)
+                    do! inject (context rng) nemesis stop
+                    do! Task.Delay(Nemesis.randomDuration rng 0.2 2.0, TimeProvider.System, stop)
                 with
                 | :? OperationCanceledException -> ()
-                | e -> (context draw).Journal.Fails $"{nemesis.Name} could not be inflicted or healed: {e}"
+                | e -> (context rng).Journal.AddFailure $"{nemesis.Name} could not be inflicted or healed: {e}"
         }

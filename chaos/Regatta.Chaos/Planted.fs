@@ -34,7 +34,7 @@ module Planted =
           "relay-makes-watermarks", "relay-*" ]
 
     /// The bugs that only operators' commands trigger, each with the seed of a sequence that does, and the check that must fail.
-    let ofOperators: (string * int * string) list =
+    let operatorBugs: (string * int * string) list =
         [ "promotion-without-break", 33, "revisions"
           "missing-table-shown-empty", 6, "empty answers"
           "revert-changes-nothing", 33, "commands"
@@ -42,19 +42,19 @@ module Planted =
           "site-lease-never-ends", 1, "one leader site" ]
 
     /// The bugs in staged releases, each with the check that must fail.
-    let ofReleases: (string * string) list =
+    let releaseBugs: (string * string) list =
         [ "alias-serves-first-ring", "in order"; "abort-skips-ring", "contained"; "foreign-revision-watched", "nodes" ]
 
-    let known = List.map fst (all @ ofReleases) @ [ for name, _, _ in ofOperators -> name ]
+    let allNames = List.map fst (all @ releaseBugs) @ [ for name, _, _ in operatorBugs -> name ]
 
-    let selectOfReleases (names: string list) = ofReleases |> List.filter (fun (name, _) -> names = [ "all" ] || List.contains name names)
+    let selectReleaseBugs (names: string list) = releaseBugs |> List.filter (fun (name, _) -> names = [ "all" ] || List.contains name names)
 
-    let selectOfOperators (names: string list) =
-        ofOperators |> List.filter (fun (name, _, _) -> names = [ "all" ] || List.contains name names)
+    let selectOperatorBugs (names: string list) =
+        operatorBugs |> List.filter (fun (name, _, _) -> names = [ "all" ] || List.contains name names)
 
     /// Selects bugs of `all` by name. The name `all` selects all of them.
     let select (names: string list) : Result<(string * string) list, string> =
-        let unknown = names |> List.except known
+        let unknown = names |> List.except allNames
 
         match names, unknown with
         | [ "all" ], _ -> Ok all
@@ -64,17 +64,17 @@ module Planted =
             Error $"there is no planted bug \"{name}\"; docs/design/planted-bugs.md lists them"
 
     /// A short run of this build of the nodes. One without a bug must pass: a suite that always fails would find every bug.
-    let options (regatta: string) (bug: string option) nemeses seed output say stop =
-        let shape, flags =
+    let options (regatta: string) (bug: string option) nemeses seed output log stop =
+        let topology, flags =
             if List.contains "relay-*" nemeses then
                 { Sites = 4; Relays = 2; NodesPerSite = 1 }, "--sites 4 --relays 2 --nodes 1 "
             else
                 { Sites = 2; Relays = 0; NodesPerSite = 3 }, ""
 
-        { Shape = shape
+        { Topology = topology
           Namespaces = false
           Length = TimeSpan.FromSeconds 50.0
-          TableRun = TimeSpan.FromSeconds 25.0
+          MaxTableTime = TimeSpan.FromSeconds 25.0
           Nemeses = Nemeses.select nemeses |> Result.defaultValue []
           Workloads = Workloads.all
           Seed = seed
@@ -90,23 +90,23 @@ module Planted =
 
                 $"dotnet run -c Release --project chaos/Regatta.Chaos -- run {planted}{flags}"
                 + $"--nemesis \"{faults}\" --time 50 --table-time 25 --seed {seed}"
-          Say = say
+          Log = log
           Stop = stop }
 
     /// Repeats short runs with different seeds until one fails or the time is up. Returns the failed check and the seconds needed.
-    let find (options: RunOptions) (limit: TimeSpan) : Task<(RunRecord * float) option> =
+    let find (options: RunOptions) (timeout: TimeSpan) : Task<(RunRecord * float) option> =
         task {
             let clock = RunClock()
             let mutable found = None
             let mutable attempt = 0
 
-            while found.IsNone && clock.Seconds < limit.TotalSeconds && not options.Stop.IsCancellationRequested do
-                let! record = Run.play { options with Seed = options.Seed + attempt }
+            while found.IsNone && clock.Seconds < timeout.TotalSeconds && not options.Stop.IsCancellationRequested do
+                let! record = Run.execute { options with Seed = options.Seed + attempt }
                 attempt <- attempt + 1
                 let failed = record.Checks |> List.filter (fun check -> check.Verdict = Failed) |> List.map _.Name
 
                 // Failures of the suite itself do not count.
-                if not failed.IsEmpty && failed <> [ Run.suite ] && clock.Seconds <= limit.TotalSeconds then
+                if not failed.IsEmpty && failed <> [ Run.suiteCheckName ] && clock.Seconds <= timeout.TotalSeconds then
                     found <- Some(record, clock.Seconds)
 
             return found

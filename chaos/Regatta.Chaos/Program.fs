@@ -9,20 +9,20 @@ open Regatta.Chaos.Report
 open Regatta.Testing.Nodes
 
 /// The command line with the random seed.
-let private repeat (seed: int) =
-    let given = List.ofArray (Environment.GetCommandLineArgs()[1..])
+let private rerunCommand (seed: int) =
+    let args = List.ofArray (Environment.GetCommandLineArgs()[1..])
 
-    let rec without (words: string list) =
+    let rec withoutSeed (words: string list) =
         match words with
-        | "--seed" :: _ :: rest -> without rest
-        | word :: rest when word.StartsWith("--seed=", StringComparison.Ordinal) -> without rest
-        | word :: rest -> (if word.Contains '*' then $"\"{word}\"" else word) :: without rest
+        | "--seed" :: _ :: rest -> withoutSeed rest
+        | word :: rest when word.StartsWith("--seed=", StringComparison.Ordinal) -> withoutSeed rest
+        | word :: rest -> (if word.Contains '*' then $"\"{word}\"" else word) :: withoutSeed rest
         | [] -> []
 
-    let words = String.concat " " (without given)
+    let words = String.concat " " (withoutSeed args)
     $"dotnet run -c Release --project chaos/Regatta.Chaos -- {words} --seed {seed}"
 
-let private say (isQuiet: bool) (what: string) = if not isQuiet then Console.WriteLine what
+let private log (isQuiet: bool) (message: string) = if not isQuiet then Console.WriteLine message
 
 /// Cancelled by the first Ctrl-C. The second one ends the process at once, without stopping nodes and removing mounts.
 let private stopping = new CancellationTokenSource()
@@ -48,8 +48,8 @@ let private exitCode (verdict: Verdict) =
     | Failed -> 1
     | Void -> 3
 
-let private option<'a> (name: string) (what: string) (otherwise: 'a) =
-    Option<'a>(name, Description = what, DefaultValueFactory = (fun _ -> otherwise))
+let private option<'a> (name: string) (description: string) (fallback: 'a) =
+    Option<'a>(name, Description = description, DefaultValueFactory = (fun _ -> fallback))
 
 let private split (text: string) = text.Split(',', StringSplitOptions.RemoveEmptyEntries ||| StringSplitOptions.TrimEntries) |> List.ofArray
 
@@ -64,8 +64,8 @@ let private withNodes (planted: string option) (run: string -> int) =
 
         match nodes.Build planted with
         | Ok regatta -> run regatta
-        | Error why ->
-            Console.Error.WriteLine why
+        | Error reason ->
+            Console.Error.WriteLine reason
             2
 
 let private namespaces =
@@ -93,13 +93,13 @@ let private runCommand () =
     let quiet = option "--quiet" "only the verdict" false
     let command = Command("run", "Runs nodes, clients and faults, checks all that was seen, and writes a report.")
 
-    for each in [ sites :> Option; relays; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; toxiproxy; quiet ] do
-        command.Options.Add each
+    for opt in [ sites :> Option; relays; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; toxiproxy; quiet ] do
+        command.Options.Add opt
 
     command.Options.Add namespaces
 
     command.SetAction(fun (arguments: ParseResult) ->
-        let shape =
+        let topology =
             { Sites = arguments.GetRequiredValue sites
               Relays = arguments.GetRequiredValue relays
               NodesPerSite = arguments.GetRequiredValue nodes }
@@ -113,36 +113,36 @@ let private runCommand () =
                 | unknown -> Error $"there is no workload called {unknown.Head}; `list` shows them all"
 
         match Nemeses.select (split (arguments.GetRequiredValue nemeses)), chosen with
-        | Error why, _
-        | _, Error why ->
-            Console.Error.WriteLine why
+        | Error reason, _
+        | _, Error reason ->
+            Console.Error.WriteLine reason
             2
-        | Ok _, _ when shape.Sites < 1 || not (List.contains shape.NodesPerSite [ 1; 3; 5 ]) ->
+        | Ok _, _ when topology.Sites < 1 || not (List.contains topology.NodesPerSite [ 1; 3; 5 ]) ->
             Console.Error.WriteLine "there is at least 1 site, and a site has 1, 3 or 5 nodes"
             2
         | Ok _, Ok workloads when
-            shape.Relays <> 0
-            && (shape.Relays < 2 || shape.Leaves.IsEmpty || workloads |> List.forall (fun one -> one.Name <> "register"))
+            topology.Relays <> 0
+            && (topology.Relays < 2 || topology.Leaves.IsEmpty || workloads |> List.forall (fun w -> w.Name <> "register"))
             ->
             Console.Error.WriteLine "a tree needs two relays, a site below them and the workload register: try --sites 4 --relays 2"
             2
-        | Ok _, _ when shape.Relays <> 0 && arguments.GetRequiredValue namespaces ->
+        | Ok _, _ when topology.Relays <> 0 && arguments.GetRequiredValue namespaces ->
             Console.Error.WriteLine "the faults of a tree need proxies: leave out --relays or --namespaces"
             2
         | Ok nemeses, Ok workloads ->
             let seed =
                 match arguments.GetRequiredValue seed with
                 | 0 -> Random.Shared.Next(1, Int32.MaxValue)
-                | given -> given
+                | value -> value
 
             let output = arguments.GetRequiredValue output
             let planted = Some(arguments.GetRequiredValue planted) |> Option.filter ((<>) "")
 
             let options regatta =
-                { Shape = shape
+                { Topology = topology
                   Namespaces = arguments.GetRequiredValue namespaces
                   Length = TimeSpan.FromSeconds(float (arguments.GetRequiredValue time))
-                  TableRun = TimeSpan.FromSeconds(float (arguments.GetRequiredValue tableRun))
+                  MaxTableTime = TimeSpan.FromSeconds(float (arguments.GetRequiredValue tableRun))
                   Nemeses = nemeses
                   Workloads = workloads
                   Seed = seed
@@ -151,18 +151,18 @@ let private runCommand () =
                   Planted = planted
                   Output = output
                   Toxiproxy = Some(arguments.GetRequiredValue toxiproxy) |> Option.filter ((<>) "")
-                  Command = repeat
-                  Say = say (arguments.GetRequiredValue quiet)
+                  Command = rerunCommand
+                  Log = log (arguments.GetRequiredValue quiet)
                   Stop = stopping.Token }
 
-            let play regatta =
+            let execute regatta =
                 let options = options regatta
-                options.Say $"seed {seed}; Ctrl-C ends the faults, checks what was seen so far, and writes the report"
-                let record = (Run.play options).GetAwaiter().GetResult()
+                options.Log $"seed {seed}; Ctrl-C ends the faults, checks what was seen so far, and writes the report"
+                let record = (Run.execute options).GetAwaiter().GetResult()
                 Console.WriteLine(verdictLine record output)
                 exitCode record.Verdict
 
-            withNodes planted (fun regatta -> withNetwork arguments regatta play))
+            withNodes planted (fun regatta -> withNetwork arguments regatta execute))
 
     command
 
@@ -174,17 +174,17 @@ let private plantedCommand () =
     let verbose = option "--verbose" "say what happens" false
     let command = Command("planted", "Checks that planted bugs are found: builds the last commit with each of them.")
 
-    for each in [ names :> Option; time; seed; output; verbose ] do
-        command.Options.Add each
+    for opt in [ names :> Option; time; seed; output; verbose ] do
+        command.Options.Add opt
 
     command.SetAction(fun (arguments: ParseResult) ->
         match Planted.select (split (arguments.GetRequiredValue names)) with
-        | Error why ->
-            Console.Error.WriteLine why
+        | Error reason ->
+            Console.Error.WriteLine reason
             2
-        | Ok wanted ->
+        | Ok bugs ->
             use nodes = new PlantedNodes()
-            let limit = TimeSpan.FromSeconds(float (arguments.GetRequiredValue time))
+            let timeout = TimeSpan.FromSeconds(float (arguments.GetRequiredValue time))
 
             let options (bug: string option) nemeses regatta =
                 Planted.options
@@ -193,27 +193,27 @@ let private plantedCommand () =
                     nemeses
                     (arguments.GetRequiredValue seed)
                     (Path.Combine(arguments.GetRequiredValue output, defaultArg bug "none"))
-                    (say (not (arguments.GetRequiredValue verbose)))
+                    (log (not (arguments.GetRequiredValue verbose)))
                     stopping.Token
 
             let control () =
                 match nodes.Build None |> Result.map (options None [ "all" ]) with
-                | Error why ->
-                    printfn $"""%-28s{"(none)"} NOT BUILT: {why}"""
+                | Error reason ->
+                    printfn $"""%-28s{"(none)"} NOT BUILT: {reason}"""
                     false
                 | Ok options ->
-                    let record = (Run.play options).GetAwaiter().GetResult()
+                    let record = (Run.execute options).GetAwaiter().GetResult()
                     let verdict = ((verdictLine record "").Split '\n')[0]
                     printfn $"""%-28s{"(none)"} {verdict}"""
                     record.Verdict = Passed
 
             let find (name: string, nemeses: string) =
                 match nodes.Build(Some name) |> Result.map (options (Some name) (split nemeses)) with
-                | Error why ->
-                    printfn $"%-28s{name} NOT BUILT: {why}"
+                | Error reason ->
+                    printfn $"%-28s{name} NOT BUILT: {reason}"
                     false
                 | Ok options ->
-                    let found = (Planted.find options limit).GetAwaiter().GetResult()
+                    let found = (Planted.find options timeout).GetAwaiter().GetResult()
 
                     match found with
                     | Some(record, seconds) -> printfn $"%-28s{name} found after %3.0f{seconds} s: %s{(record.Why.Split '\n')[0]}"
@@ -223,14 +223,14 @@ let private plantedCommand () =
 
             let findWith (name: string) (search: Operators.Sequences.SequenceOptions -> string option) =
                 match nodes.Build(Some name) with
-                | Error why ->
-                    printfn $"%-28s{name} NOT BUILT: {why}"
+                | Error reason ->
+                    printfn $"%-28s{name} NOT BUILT: {reason}"
                     false
                 | Ok regatta ->
                     let options: Operators.Sequences.SequenceOptions =
                         { Regatta = regatta
                           Output = Path.Combine(arguments.GetRequiredValue output, name)
-                          Say = say (not (arguments.GetRequiredValue verbose)) }
+                          Log = log (not (arguments.GetRequiredValue verbose)) }
 
                     let found = search options
                     printfn "%-28s %s" name (defaultArg found "NOT FOUND")
@@ -240,7 +240,7 @@ let private plantedCommand () =
                 let kind = if check = "one leader site" then Operators.Sequences.Witnesses else Operators.Sequences.Commands
 
                 findWith name (fun options ->
-                    let _, reasons = (Operators.Sequences.play kind options seed).GetAwaiter().GetResult()
+                    let _, reasons = (Operators.Sequences.run kind options seed).GetAwaiter().GetResult()
 
                     reasons
                     |> List.tryFind _.StartsWith($"{check} (", StringComparison.Ordinal)
@@ -249,18 +249,18 @@ let private plantedCommand () =
             let findInReleases (name: string, check: string) =
                 findWith name (fun options ->
                     seq { 1..5 }
-                    |> Seq.collect (Operators.Sequences.Tally.from >> Releases.ReleaseRuns.playUntilFailure options 1 stopping.Token)
+                    |> Seq.collect (Operators.Sequences.Tally.from >> Releases.ReleaseRuns.runUntilFailure options 1 stopping.Token)
                     |> Seq.collect _.Violations
                     |> Seq.tryPick (fun (failed, found) -> if failed = check then Some $"found by {check}: {found}" else None))
 
-            let isControlled = control ()
-            let ofOperators = Planted.selectOfOperators (split (arguments.GetRequiredValue names))
-            let ofReleases = Planted.selectOfReleases (split (arguments.GetRequiredValue names))
-            let outcomes = List.map find wanted @ List.map findInSequence ofOperators @ List.map findInReleases ofReleases
+            let controlPassed = control ()
+            let operatorBugs = Planted.selectOperatorBugs (split (arguments.GetRequiredValue names))
+            let releaseBugs = Planted.selectReleaseBugs (split (arguments.GetRequiredValue names))
+            let outcomes = List.map find bugs @ List.map findInSequence operatorBugs @ List.map findInReleases releaseBugs
             let found = outcomes |> List.filter id |> List.length
-            let without = if isControlled then "passed" else "did NOT pass"
-            printfn $"{found} of {outcomes.Length} planted bugs were found; the run without a bug {without}"
-            if found = outcomes.Length && isControlled then 0 else 1)
+            let controlResult = if controlPassed then "passed" else "did NOT pass"
+            printfn $"{found} of {outcomes.Length} planted bugs were found; the run without a bug {controlResult}"
+            if found = outcomes.Length && controlPassed then 0 else 1)
 
     command
 
@@ -274,15 +274,15 @@ let private alertsCommand () =
     let command =
         Command("alerts", "Checks that each kind of fault fires the expected alert in a real Prometheus, and no other one.")
 
-    for each in [ nemeses :> Option; nodes; namespaces; factor; seed; verbose ] do
-        command.Options.Add each
+    for opt in [ nemeses :> Option; nodes; namespaces; factor; seed; verbose ] do
+        command.Options.Add opt
 
     command.SetAction(fun (arguments: ParseResult) ->
         match Nemeses.select (split (arguments.GetRequiredValue nemeses)) with
-        | Error why ->
-            Console.Error.WriteLine why
+        | Error reason ->
+            Console.Error.WriteLine reason
             2
-        | Ok _ when not (Machine.isThere "prometheus") ->
+        | Ok _ when not (Machine.isInstalled "prometheus") ->
             Console.Error.WriteLine "the command prometheus is not installed; Debian's package has the same name"
             2
         | Ok chosen ->
@@ -291,18 +291,18 @@ let private alertsCommand () =
                     { Nemeses = chosen
                       NodesPerSite = arguments.GetRequiredValue nodes
                       Namespaces = arguments.GetRequiredValue namespaces
-                      Factor = arguments.GetRequiredValue factor
+                      Speedup = arguments.GetRequiredValue factor
                       Seed = arguments.GetRequiredValue seed
                       Regatta = regatta
-                      Say = say (not (arguments.GetRequiredValue verbose))
+                      Log = log (not (arguments.GetRequiredValue verbose))
                       Stop = stopping.Token }
 
-                if (AlertRun.play options).GetAwaiter().GetResult().IsEmpty then 0 else 1))
+                if (AlertRun.run options).GetAwaiter().GetResult().IsEmpty then 0 else 1))
 
     command
 
 /// A command that plays one scenario for each seed. `noun` is what it calls them.
-let private seededCommand (name: string) (noun: string) (description: string) playMany =
+let private seededCommand (name: string) (noun: string) (description: string) runMany =
     let count = option $"--{noun}" $"how many {noun} must pass" 1
     let seed = option "--seed" $"the first seed; later {noun} take the next numbers" 1
     let output = option "--output" $"the directory for the accounts of {noun} that have not passed" $"chaos-report/{name}"
@@ -311,35 +311,35 @@ let private seededCommand (name: string) (noun: string) (description: string) pl
     let verbose = option "--verbose" "say what happens" false
     let command = Command(name, description)
 
-    for each in [ count :> Option; seed; output; regatta; planted; verbose ] do
-        command.Options.Add each
+    for opt in [ count :> Option; seed; output; regatta; planted; verbose ] do
+        command.Options.Add opt
 
     command.SetAction(fun (arguments: ParseResult) ->
-        let given (option: Option<string>) = Some(arguments.GetRequiredValue option) |> Option.filter ((<>) "")
+        let tryGet (option: Option<string>) = Some(arguments.GetRequiredValue option) |> Option.filter ((<>) "")
 
-        withNodes (given planted) (fun built ->
+        withNodes (tryGet planted) (fun built ->
             let options: Operators.Sequences.SequenceOptions =
-                { Regatta = given regatta |> Option.map Path.GetFullPath |> Option.defaultValue built
+                { Regatta = tryGet regatta |> Option.map Path.GetFullPath |> Option.defaultValue built
                   Output = arguments.GetRequiredValue output
-                  Say = say (not (arguments.GetRequiredValue verbose)) }
+                  Log = log (not (arguments.GetRequiredValue verbose)) }
 
-            playMany options (arguments.GetRequiredValue seed) (arguments.GetRequiredValue count) stopping.Token |> exitCode))
+            runMany options (arguments.GetRequiredValue seed) (arguments.GetRequiredValue count) stopping.Token |> exitCode))
 
     command
 
 let private operatorsCommand () =
     let description = "Runs random sequences of operators' commands at three sites, and checks what clients see."
-    seededCommand "operators" "sequences" description (Operators.Sequences.playMany Operators.Sequences.Commands)
+    seededCommand "operators" "sequences" description (Operators.Sequences.runMany Operators.Sequences.Commands)
 
 let private witnessesCommand () =
     let description =
         "Runs partitions and forced promotions at three sites with witnesses, and checks that only one site leads."
 
-    seededCommand "witnesses" "sequences" description (Operators.Sequences.playMany Operators.Sequences.Witnesses)
+    seededCommand "witnesses" "sequences" description (Operators.Sequences.runMany Operators.Sequences.Witnesses)
 
 let private releasesCommand () =
     let description = "Runs staged releases at three sites under faults, and checks what the readers of each ring see."
-    seededCommand "releases" "runs" description Releases.ReleaseRuns.playMany
+    seededCommand "releases" "runs" description Releases.ReleaseRuns.runMany
 
 let private listCommand () =
     let command = Command("list", "Shows all faults and workloads.")
@@ -348,14 +348,14 @@ let private listCommand () =
         printfn $"{Nemeses.all.Length} faults:"
 
         for nemesis in Nemeses.all do
-            printfn $"  %-24s{nemesis.Name} %s{nemesis.What}"
+            printfn $"  %-24s{nemesis.Name} %s{nemesis.Description}"
 
         printfn $"{Workloads.all.Length + 1} workloads:"
 
         for workload in Workloads.all do
-            printfn $"  %-24s{workload.Name} %s{workload.What}"
+            printfn $"  %-24s{workload.Name} %s{workload.Description}"
 
-        printfn "  %-24s %s" "watch" Workloads.watching
+        printfn "  %-24s %s" "watch" Workloads.watchDescription
         0)
 
     command

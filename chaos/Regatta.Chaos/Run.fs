@@ -9,17 +9,16 @@ open Regatta.Chaos.Report
 open Regatta.Spec
 open Regatta.Testing.Nodes
 
-/// The options of a run.
 [<NoComparison; NoEquality>]
 type RunOptions =
     {
-        Shape: Shape
+        Topology: Topology
         /// See FleetOptions.
         Namespaces: bool
         /// Does not include the time for starting, catching up and checking.
         Length: TimeSpan
         /// Maximum time for writing to one table.
-        TableRun: TimeSpan
+        MaxTableTime: TimeSpan
         Nemeses: Nemesis list
         Workloads: Workload list
         Seed: int
@@ -35,30 +34,30 @@ type RunOptions =
         Toxiproxy: string option
         /// The command that repeats the run with its seed.
         Command: int -> string
-        Say: string -> unit
+        Log: string -> unit
         /// Ends the run early; the observations so far are checked and reported.
         Stop: CancellationToken
     }
 
 module Run =
     /// With fewer answers a run proves nothing. In a short run one slow fault has a large effect.
-    let private minAnswers (length: TimeSpan) = int64 (length.TotalSeconds * (if length < TimeSpan.FromMinutes 5.0 then 50.0 else 200.0))
+    let private minResponses (length: TimeSpan) = int64 (length.TotalSeconds * (if length < TimeSpan.FromMinutes 5.0 then 50.0 else 200.0))
 
     /// A slow machine gets this many more tables, with new faults and all checks, to collect the answers that a run needs.
     let private maxExtraTables = 3
 
     /// The answers that the run still needs.
-    let private missingAnswers (options: RunOptions) (recorder: Recorder) =
-        [ if recorder.Answered < minAnswers options.Length then
-              $"only {recorder.Answered} of the {minAnswers options.Length} answers that it needs"
+    let private missingResponses (options: RunOptions) (recorder: Recorder) =
+        [ if recorder.AnsweredCount < minResponses options.Length then
+              $"only {recorder.AnsweredCount} of the {minResponses options.Length} answers that it needs"
           for workload in options.Workloads do
               if not (recorder.AnsweredKinds.Contains workload.Name) then $"no answer to {workload.Name}" ]
 
-    let private decks (options: RunOptions) (fleet: Fleet) =
-        let possible, impossible = options.Nemeses |> List.partition (fun nemesis -> (nemesis.Obstacle fleet).IsNone)
+    let private schedules (options: RunOptions) (fleet: Fleet) =
+        let possible, impossible = options.Nemeses |> List.partition (fun nemesis -> (nemesis.SkipReason fleet).IsNone)
 
         for nemesis in impossible do
-            options.Say $"left out: {nemesis.Name}: {(nemesis.Obstacle fleet).Value}"
+            options.Log $"left out: {nemesis.Name}: {(nemesis.SkipReason fleet).Value}"
 
         let schedule lane = FaultSchedule(possible |> List.filter (fun nemesis -> nemesis.Lane = lane), options.Seed + (hash lane &&& 0xff))
         let network = schedule Network
@@ -66,40 +65,40 @@ module Run =
 
     /// Checks the nodes' traces against the specification: each site separately, and follower sites against the leader site. Traces with a
     /// violation are kept.
-    let private traces (output: string) (fleet: Fleet) =
+    let private checkTraces (output: string) (fleet: Fleet) =
         let read directory = if Directory.Exists directory then Regatta.Testing.Tables.Traces.read directory else Seq.empty
         let leader = fleet.Traces 0 |> Seq.collect read
 
-        let found site (event: RaftTrace.Event) what directory =
-            let file = Path.Combine(output, $"{Place.siteName site}-trace.txt")
+        let reportMismatch site (event: RaftTrace.Event) what directory =
+            let file = Path.Combine(output, $"{NodeId.siteName site}-trace.txt")
             File.WriteAllLines(file, Regatta.Testing.Tables.Traces.history event (read directory))
-            Error $"{Place.siteName site} site: node {event.Node} %s{what}: %0A{event.Act}; what led to it is in {file}"
+            Error $"{NodeId.siteName site} site: node {event.Node} %s{what}: %0A{event.Act}; what led to it is in {file}"
 
-        [ for site in 0 .. fleet.Shape.Sites - 1 do
+        [ for site in 0 .. fleet.Topology.Sites - 1 do
               for directory in fleet.Traces site do
                   match RaftTraceCheck.check (read directory) with
-                  | Ok figures -> Ok figures.Events
+                  | Ok stats -> Ok stats.Events
                   | Error mismatch ->
-                      directory |> found site mismatch.Event $"did what the specification does not allow, %A{mismatch.Reason}"
+                      directory |> reportMismatch site mismatch.Event $"did what the specification does not allow, %A{mismatch.Reason}"
 
                   if site > 0 then
                       match FollowerTraceCheck.check leader (read directory) with
                       | Ok states -> Ok states
-                      | Error(event, reason) -> directory |> found site event $"did what no follower site may, %A{reason}" ]
+                      | Error(event, reason) -> directory |> reportMismatch site event $"did what no follower site may, %A{reason}" ]
 
-    let private events (traced: Result<int, string> list) =
+    let private eventCount (traced: Result<int, string> list) =
         traced
         |> List.sumBy (function
             | Ok count -> int64 count
             | Error _ -> 0L)
 
-    let private numbers (value: int64) = value.ToString("N0", Globalization.CultureInfo.InvariantCulture)
+    let private formatCount (value: int64) = value.ToString("N0", Globalization.CultureInfo.InvariantCulture)
 
-    let private call (recorded: Recorded) : Call =
+    let private toReportCall (recorded: RecordedCall) : Call =
         let observation = recorded.Observation
 
         { Client = recorded.Client
-          Node = Place.name recorded.Place
+          Node = NodeId.name recorded.NodeId
           Kind = recorded.Kind
           What = Show.request observation.Request
           Answer =
@@ -116,7 +115,7 @@ module Run =
 
     let private commit () =
         try
-            (Machine.must "git" [ "-C"; Build.repository; "rev-parse"; "--short"; "HEAD" ]).Trim()
+            (Machine.runOrFail "git" [ "-C"; Build.repository; "rev-parse"; "--short"; "HEAD" ]).Trim()
         with _ ->
             "unknown"
 
@@ -126,56 +125,56 @@ module Run =
     let private verdictOf (findings: string list) = if findings.IsEmpty then Passed else Failed
 
     /// Checks the suite itself: if this fails, the run proves nothing.
-    let suite = "the suite"
+    let suiteCheckName = "the suite"
 
     let private checks
-        (tableRuns: Checked list)
+        (tableRuns: TableResult list)
         (findings: Finding list)
         (journal: Journal)
         (traced: Result<int, string> list)
         : Check list =
-        let sum (choose: Checked -> int64) = numbers (List.sumBy choose tableRuns)
+        let sum (choose: TableResult -> int64) = formatCount (List.sumBy choose tableRuns)
         let calls, revisions = sum (fun tableRun -> int64 tableRun.Calls), sum _.Revisions
 
-        let check name looked =
-            let found = findings |> List.filter (fun (finding: Finding) -> finding.Check = name) |> List.map _.Why
-            { Name = name; Verdict = verdictOf found; Looked = looked; Found = found }
+        let check name coverage =
+            let messages = findings |> List.filter (fun (finding: Finding) -> finding.Check = name) |> List.map _.Why
+            { Name = name; Verdict = verdictOf messages; Looked = coverage; Found = messages }
 
         let unmatched =
             traced
             |> List.choose (function
-                | Error why -> Some why
+                | Error error -> Some error
                 | Ok _ -> None)
 
         [ check "strict serializability" $"{calls} calls against {revisions} revisions"
           check "linearizability per key" $"{calls} calls, whatever their revisions"
           check "sessions" $"{calls} calls"
-          check "staleness" $"{sum (fun tableRun -> int64 tableRun.Bounds)} bounds"
+          check "staleness" $"{sum (fun tableRun -> int64 tableRun.StalenessBounds)} bounds"
           check "leases" $"{calls} calls, and what their clients were told"
           check "invariants" $"{calls} calls, and {tableRuns.Length} tables at their ends"
           check
               "watches"
-              $"{sum (fun tableRun -> int64 tableRun.Events)} events; {sum (fun tableRun -> int64 tableRun.Missed)} that a node did not have any more"
+              $"{sum (fun tableRun -> int64 tableRun.Events)} events; {sum (fun tableRun -> int64 tableRun.MissedEvents)} that a node did not have any more"
           { Name = "nodes"
             Verdict = verdictOf journal.Findings
-            Looked = $"{journal.Inflicted} faults, {tableRuns.Length} times agreement of all nodes"
+            Looked = $"{journal.InjectedCount} faults, {tableRuns.Length} times agreement of all nodes"
             Found = journal.Findings }
-          { Name = suite
+          { Name = suiteCheckName
             Verdict = verdictOf journal.Failures
             Looked = $"{journal.Faults.Length} faults that were begun"
             Found = journal.Failures }
           { Name = "traces"
             Verdict = verdictOf unmatched
-            Looked = $"{numbers (events traced)} events"
+            Looked = $"{formatCount (eventCount traced)} events"
             Found = unmatched } ]
 
     /// Conditions for a valid run without findings.
-    let private missing (options: RunOptions) (recorder: Recorder) (tableRuns: Checked list) (journal: Journal) traced =
+    let private missing (options: RunOptions) (recorder: Recorder) (tableRuns: TableResult list) (journal: Journal) traced =
         [ if tableRuns.IsEmpty then "no table that was checked"
-          yield! missingAnswers options recorder
+          yield! missingResponses options recorder
           if tableRuns |> List.forall (fun tableRun -> tableRun.Events = 0) then "no event that a watcher saw"
-          if journal.Inflicted = 0 then "no fault"
-          if events traced = 0L then "no trace of what the nodes did" ]
+          if journal.InjectedCount = 0 then "no fault"
+          if eventCount traced = 0L then "no trace of what the nodes did" ]
 
     let private record
         (options: RunOptions)
@@ -188,10 +187,10 @@ module Run =
         (checks: Check list)
         (missing: string list)
         : RunRecord =
-        let rate = float recorder.Answered / max 1.0 recorder.Working.Elapsed.TotalSeconds
+        let rate = float recorder.AnsweredCount / max 1.0 recorder.LoadTime.Elapsed.TotalSeconds
         let failed = checks |> List.filter (fun check -> check.Verdict = Failed)
 
-        let verdict, why =
+        let verdict, error =
             if not failed.IsEmpty then
                 let names = failed |> List.map _.Name |> String.concat ", "
                 Failed, $"{names}: {failed.Head.Found.Head}"
@@ -200,64 +199,67 @@ module Run =
                 Void, $"the run had {names}"
             else
                 Passed,
-                $"{numbers recorder.Answered} answers, {rate:F0} a second, and {journal.Inflicted} faults, and nothing that must not be"
+                $"{formatCount recorder.AnsweredCount} answers, {rate:F0} a second, and {journal.InjectedCount} faults, and nothing that must not be"
 
         { Verdict = verdict
-          Why = why
+          Why = error
           Command = options.Command options.Seed
           Seed = options.Seed
           Commit = commit ()
           Machine = machine ()
           Started = started
           Length = clock.Seconds
-          Sites = List.replicate options.Shape.Sites options.Shape.NodesPerSite
-          Operations = recorder.Answered
+          Sites = List.replicate options.Topology.Sites options.Topology.NodesPerSite
+          Operations = recorder.AnsweredCount
           Planted = options.Planted
           Checks = checks
           Faults = journal.Faults
-          FaultCounts = [ for nemesis in Nemeses.all -> { Kind = nemesis.Name; Times = journal.Times nemesis.Name; What = nemesis.What } ]
+          FaultCounts =
+            [ for nemesis in Nemeses.all -> { Kind = nemesis.Name; Times = journal.CountOf nemesis.Name; What = nemesis.Description } ]
           Nodes = journal.Events
           Rates = recorder.Rates
-          Calls = recorder.Samples |> List.map call
+          Calls = recorder.Samples |> List.map toReportCall
           Lags = lags
           Failures =
-            [ for finding in List.truncate 20 findings -> { Check = finding.Check; Why = finding.Why; Core = List.map call finding.Core } ] }
+            [ for finding in List.truncate 20 findings ->
+                  { Check = finding.Check; Why = finding.Why; Core = List.map toReportCall finding.Core } ] }
 
-    let private tableRuns (options: RunOptions) (plan: Plan) lags =
+    let private tableRuns (options: RunOptions) (plan: RunContext) lags =
         task {
-            let results = List<Checked>()
-            let count = max 1 (int (ceil (options.Length / options.TableRun)))
-            let mutable goesOn = true
+            let results = List<TableResult>()
+            let count = max 1 (int (ceil (options.Length / options.MaxTableTime)))
+            let mutable shouldContinue = true
             let mutable number = 0
-            let needsMore (played: int) = played < count + maxExtraTables && not (missingAnswers options plan.Recorder).IsEmpty
+            let needsMore (finished: int) = finished < count + maxExtraTables && not (missingResponses options plan.Recorder).IsEmpty
 
-            while goesOn && (number < count || needsMore number) && not options.Stop.IsCancellationRequested do
+            while shouldContinue && (number < count || needsMore number) && not options.Stop.IsCancellationRequested do
                 number <- number + 1
-                options.Say $"table {number} of {max number count}"
-                let! result = TableRun.play plan number (options.Length / float count) options.Stop lags
+                options.Log $"table {number} of {max number count}"
+                let! result = TableRun.run plan number (options.Length / float count) options.Stop lags
                 result |> Option.iter results.Add
 
                 match result with
                 | Some tableRun ->
-                    options.Say
-                        $"table {number}: {numbers (int64 tableRun.Calls)} calls, {numbers tableRun.Revisions} revisions, {tableRun.Findings.Length} findings"
+                    options.Log
+                        $"table {number}: {formatCount (int64 tableRun.Calls)} calls, {formatCount tableRun.Revisions} revisions, {tableRun.Findings.Length} findings"
                 | None -> ()
 
-                goesOn <- plan.Journal.Findings.IsEmpty && plan.Journal.Failures.IsEmpty && result |> Option.forall _.Findings.IsEmpty
+                shouldContinue <-
+                    plan.Journal.Findings.IsEmpty && plan.Journal.Failures.IsEmpty && result |> Option.forall _.Findings.IsEmpty
 
             return List.ofSeq results
         }
 
-    let private playThrough (options: RunOptions) (toxiproxy: Uri) =
+    let private executeWith (options: RunOptions) (toxiproxy: Uri) =
         task {
             let started = DateTimeOffset.UtcNow
             let clock = RunClock()
-            let journal = Journal(clock, fun what -> options.Say $"%7.1f{clock.Seconds} s  %s{what}")
+            let journal = Journal(clock, fun what -> options.Log $"%7.1f{clock.Seconds} s  %s{what}")
             let recorder = Recorder clock
             let lags = List<Lag>()
 
             let fleetOptions =
-                { Shape = options.Shape
+                { Topology = options.Topology
                   Regatta = options.Regatta
                   Engine = options.Engine
                   ChangelogRevisions = 1200L
@@ -265,7 +267,7 @@ module Run =
 
             use! fleet = Fleet.Open(fleetOptions, toxiproxy, journal)
             use connections = new NodeConnections(fleet)
-            let! isReady = fleet.Ready()
+            let! isReady = fleet.WaitForReady()
 
             let! results =
                 if isReady then
@@ -276,7 +278,7 @@ module Run =
                           Recorder = recorder
                           NodeConnections = connections
                           TemporaryTables = TemporaryTables()
-                          Schedules = decks options fleet
+                          Schedules = schedules options fleet
                           Workloads = options.Workloads
                           Seed = options.Seed }
                         lags
@@ -289,11 +291,11 @@ module Run =
                 try
                     do! host.Terminate()
                 with e ->
-                    journal.Finds $"{host.Name} did not end when it was asked to: {e.Message}"
+                    journal.AddFinding $"{host.Name} did not end when it was asked to: {e.Message}"
 
             let findings = results |> List.collect _.Findings
             Directory.CreateDirectory options.Output |> ignore
-            let traced = traces options.Output fleet
+            let traced = checkTraces options.Output fleet
             let all = checks results findings journal traced
             let missing = missing options recorder results journal traced
             let record = record options started clock recorder journal (List.ofSeq lags) findings all missing
@@ -303,4 +305,5 @@ module Run =
         }
 
     /// Runs everything, and writes run.json and report.html.
-    let play (options: RunOptions) : Task<RunRecord> = ProxyServer.run options.Toxiproxy options.Seed options.Output (playThrough options)
+    let execute (options: RunOptions) : Task<RunRecord> =
+        ProxyServer.run options.Toxiproxy options.Seed options.Output (executeWith options)

@@ -11,7 +11,7 @@ open Regatta.Spec
 
 /// The parts of a run that all tables share.
 [<NoComparison; NoEquality>]
-type Plan =
+type RunContext =
     {
         Fleet: Fleet
         Journal: Journal
@@ -25,14 +25,14 @@ type Plan =
     }
 
 /// What the checkers have checked and found for one table.
-type Checked =
+type TableResult =
     {
         Calls: int
         Revisions: int64
         Events: int
-        /// Events that watchers were allowed to miss, see Checks.missed.
-        Missed: int
-        Bounds: int
+        /// Events that watchers were allowed to miss, see Checks.missedEventCount.
+        MissedEvents: int
+        StalenessBounds: int
         Findings: Finding list
     }
 
@@ -40,70 +40,75 @@ type Checked =
 /// same state, and all observations of the clients are checked.
 module TableRun =
     /// Creates a table, and waits until every node has it.
-    let create (fleet: Fleet) (direct: Agreement.Direct) table =
+    let create (fleet: Fleet) (direct: Agreement.DirectClients) table =
         task {
             let! _ =
-                (direct.To { Site = 0; Node = 0 })
+                (direct.Client { Site = 0; Node = 0 })
                     .Tables.CreateAsync(CreateTableRequest(Name = table), deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
                     .ResponseAsync
 
-            for place in fleet.Shape.All do
-                do! (direct.To place).Await 0L
+            for node in fleet.Topology.AllNodes do
+                do! (direct.Client node).WaitForRevision 0L
         }
 
-    let private clients (plan: Plan) table (stop: CancellationToken) =
+    let private startClients (ctx: RunContext) table (stop: CancellationToken) =
         let numbered =
-            plan.Workloads
+            ctx.Workloads
             |> List.collect (fun workload -> List.init workload.Clients (fun number -> workload, number))
             |> List.indexed
 
-        let board = ConcurrentDictionary()
+        let sharedTokens = ConcurrentDictionary()
 
-        [ for at, (workload, number) in numbered do
-              let draw = Random(plan.Seed + at)
+        [ for i, (workload, number) in numbered do
+              let rng = Random(ctx.Seed + i)
 
               let client =
-                  { Caller = Caller(at, plan.NodeConnections, table, plan.Recorder, plan.Journal)
-                    Draw = draw
-                    Shape = plan.Fleet.Shape
+                  { Caller = Caller(i, ctx.NodeConnections, table, ctx.Recorder, ctx.Journal)
+                    Rng = rng
+                    Topology = ctx.Fleet.Topology
                     Stop = stop
-                    Board = board
-                    Place = { Site = 0; Node = draw.Next plan.Fleet.Shape.NodesPerSite }
-                    Made = 0 }
+                    SharedTokens = sharedTokens
+                    NodeId = { Site = 0; Node = rng.Next ctx.Fleet.Topology.NodesPerSite }
+                    ValueCount = 0 }
 
               Task.Run(fun () ->
                   task {
                       try
                           do! workload.Run number client
                       with e ->
-                          plan.Journal.Finds $"a client of workload {workload.Name} got what it cannot make sense of: {e}"
+                          ctx.Journal.AddFinding $"a client of workload {workload.Name} got what it cannot make sense of: {e}"
                   }
                   :> Task) ]
 
     /// Records the revisions of all nodes every second.
-    let private sample (plan: Plan) (direct: Agreement.Direct) (lags: List<Regatta.Chaos.Report.Lag>) (stop: CancellationToken) : Task =
+    let private sampleLag
+        (ctx: RunContext)
+        (direct: Agreement.DirectClients)
+        (lags: List<Regatta.Chaos.Report.Lag>)
+        (stop: CancellationToken)
+        : Task =
         task {
             while not stop.IsCancellationRequested do
-                let! all =
-                    plan.Fleet.Shape.All
-                    |> List.map (fun place ->
+                let! statuses =
+                    ctx.Fleet.Topology.AllNodes
+                    |> List.map (fun node ->
                         task {
-                            let! status = direct.Status place
-                            return place, status
+                            let! status = direct.Status node
+                            return node, status
                         })
                     |> Task.WhenAll
 
                 let revisionOf (status: TableStatus) = int64 status.Revision
-                let head = all |> Seq.choose snd |> Seq.map revisionOf |> Seq.fold max 0L
+                let head = statuses |> Seq.choose snd |> Seq.map revisionOf |> Seq.fold max 0L
 
-                for place, status in all do
+                for node, status in statuses do
                     match status with
                     | Some status ->
-                        (plan.Fleet.Host place).Serves()
+                        (ctx.Fleet.Host node).MarkReady()
 
                         lags.Add
-                            { At = plan.Recorder.Clock.Seconds
-                              Node = Place.name place
+                            { At = ctx.Recorder.Clock.Seconds
+                              Node = NodeId.name node
                               Revisions = head - revisionOf status
                               Milliseconds =
                                 status.Following
@@ -118,68 +123,69 @@ module TableRun =
                     ()
         }
 
-    let private within (plan: Plan) (isDone: unit -> bool) =
+    let private waitUntil (ctx: RunContext) (isDone: unit -> bool) =
         task {
-            let limit = plan.Recorder.Clock.Seconds + (if plan.Journal.Findings.IsEmpty then 120.0 else 15.0)
+            let deadline = ctx.Recorder.Clock.Seconds + (if ctx.Journal.Findings.IsEmpty then 120.0 else 15.0)
 
-            while not (isDone ()) && plan.Recorder.Clock.Seconds < limit do
+            while not (isDone ()) && ctx.Recorder.Clock.Seconds < deadline do
                 do! Task.Delay(TimeSpan.FromMilliseconds 50.0, TimeProvider.System)
         }
 
-    let private catchUp (plan: Plan) (direct: Agreement.Direct) (collector: ChangelogCollector) (revision: Revision) =
+    let private catchUp (ctx: RunContext) (direct: Agreement.DirectClients) (collector: ChangelogCollector) (revision: Revision) =
         task {
-            do! within plan (fun () -> collector.Reached >= revision)
+            do! waitUntil ctx (fun () -> collector.LastRevision >= revision)
 
-            if collector.Reached < revision then
-                let what = $"the leader site's changelogs told of revisions up to {collector.Reached} only, of {revision}"
-                let! all = plan.Fleet.Shape.Of 0 |> List.map direct.Status |> Task.WhenAll
+            if collector.LastRevision < revision then
+                let message = $"the leader site's changelogs told of revisions up to {collector.LastRevision} only, of {revision}"
+                let! statuses = ctx.Fleet.Topology.NodesOf 0 |> List.map direct.Status |> Task.WhenAll
 
-                let isKept = all |> Seq.choose id |> Seq.exists (fun status -> int64 status.OldestRevision <= collector.Reached + 1L)
+                let isRetained =
+                    statuses |> Seq.choose id |> Seq.exists (fun status -> int64 status.OldestRevision <= collector.LastRevision + 1L)
 
                 // A read that started too late is no violation.
-                if isKept then
-                    plan.Journal.Finds what
+                if isRetained then
+                    ctx.Journal.AddFinding message
                 else
-                    plan.Journal.Fails $"{what}: the next ones were not read before they were gone"
+                    ctx.Journal.AddFailure $"{message}: the next ones were not read before they were gone"
         }
 
     /// Waits until all watchers have received the last revision with events.
-    let private watchToTheEnd (plan: Plan) (watchers: Watcher list) (records: (Revision * Effect list) list) =
+    let private waitForWatchers (ctx: RunContext) (watchers: Watcher list) (records: (Revision * Effect list) list) =
         task {
             let last = records |> List.tryFindBack (snd >> List.isEmpty >> not) |> Option.map fst |> Option.defaultValue 0L
 
-            do! within plan (fun () -> watchers |> List.forall (fun watcher -> watcher.Reached >= last))
+            do! waitUntil ctx (fun () -> watchers |> List.forall (fun watcher -> watcher.LastRevision >= last))
 
             for watcher in watchers do
-                if watcher.Reached < last then
-                    plan.Journal.Finds
-                        $"{watcher.Name} had events up to revision {watcher.Reached} only, of {last}, after two minutes without faults"
+                if watcher.LastRevision < last then
+                    ctx.Journal.AddFinding
+                        $"{watcher.Name} had events up to revision {watcher.LastRevision} only, of {last}, after two minutes without faults"
         }
 
     let private check (observations: Observations) =
         { Calls = observations.Calls.Length
-          Revisions = observations.Last.Revision
-          Events = observations.Watched |> List.sumBy _.Had.Length
-          Missed = Checks.missed observations
-          Bounds = observations.Calls |> List.filter _.Staleness.IsSome |> List.length
+          Revisions = observations.FinalState.Revision
+          Events = observations.Watches |> List.sumBy _.Received.Length
+          MissedEvents = Checks.missedEventCount observations
+          StalenessBounds = observations.Calls |> List.filter _.Staleness.IsSome |> List.length
           Findings =
-            Checks.witness observations
-            @ Checks.wishes observations
+            Checks.serializability observations
+            @ Checks.requestedBounds observations
             @ Checks.linearizability observations
             @ Checks.invariants observations
             @ Checks.leases observations
-            @ Checks.kept observations
+            @ Checks.retention observations
             @ Checks.watches observations }
 
     /// Background tasks of a table's run, which are cancelled at its end.
     type private BackgroundWork() =
-        member val Playing = new CancellationTokenSource()
-        member val Calling = new CancellationTokenSource()
-        member val Watching = new CancellationTokenSource()
-        member background.All = [ background.Playing; background.Calling; background.Watching ]
+        member val StopFaults = new CancellationTokenSource()
+        member val StopClients = new CancellationTokenSource()
+        member val StopWatchers = new CancellationTokenSource()
+        member background.All = [ background.StopFaults; background.StopClients; background.StopWatchers ]
 
-    let private act
-        (plan: Plan)
+    let private runAndCheck
+        (ctx: RunContext)
         (number: int)
         (length: TimeSpan)
         (stop: CancellationToken)
@@ -188,72 +194,72 @@ module TableRun =
         =
         task {
             let table = $"chaos-{number}"
-            let journal = plan.Journal
-            use direct = new Agreement.Direct(plan.Fleet, table)
-            do! create plan.Fleet direct table
-            use collector = new ChangelogCollector(plan.Fleet, table, journal)
+            let journal = ctx.Journal
+            use direct = new Agreement.DirectClients(ctx.Fleet, table)
+            do! create ctx.Fleet direct table
+            use collector = new ChangelogCollector(ctx.Fleet, table, journal)
 
-            let context draw =
-                { Fleet = plan.Fleet
+            let context rng =
+                { Fleet = ctx.Fleet
                   Journal = journal
-                  NodeConnections = plan.NodeConnections
-                  TemporaryTables = plan.TemporaryTables
-                  Draw = draw
+                  NodeConnections = ctx.NodeConnections
+                  TemporaryTables = ctx.TemporaryTables
+                  Rng = rng
                   Table = table }
 
             let watchers =
-                List.init Workloads.watchers (fun at ->
-                    Watcher($"watcher {at + 1}", plan.Seed + 1000 * number + at, plan.NodeConnections, table, plan.Recorder.Clock))
+                List.init Workloads.watcherCount (fun i ->
+                    Watcher($"watcher {i + 1}", ctx.Seed + 1000 * number + i, ctx.NodeConnections, table, ctx.Recorder.Clock))
 
-            let watches = watchers |> List.map (fun watcher -> watcher.Run background.Watching.Token)
-            let sampling = sample plan direct lags background.Calling.Token
-            plan.Recorder.Working.Start()
-            let calls = clients { plan with Seed = plan.Seed + 1000 * number } table background.Calling.Token
-            if number = 1 && plan.Fleet.Shape.Relays > 0 then do! Relays.drill (context (Random plan.Seed))
-            let schedulers = plan.Schedules |> List.map (fun schedule -> FaultScheduler.play context schedule background.Playing.Token)
+            let watches = watchers |> List.map (fun watcher -> watcher.Run background.StopWatchers.Token)
+            let sampling = sampleLag ctx direct lags background.StopClients.Token
+            ctx.Recorder.LoadTime.Start()
+            let calls = startClients { ctx with Seed = ctx.Seed + 1000 * number } table background.StopClients.Token
+            if number = 1 && ctx.Fleet.Topology.Relays > 0 then do! Relays.testFailover (context (Random ctx.Seed))
+            let schedulers = ctx.Schedules |> List.map (fun schedule -> FaultScheduler.run context schedule background.StopFaults.Token)
             do! Task.Delay(length, TimeProvider.System, stop).ContinueWith(ignore<Task>, TaskScheduler.Default)
-            do! background.Playing.CancelAsync()
+            do! background.StopFaults.CancelAsync()
             do! Task.WhenAll schedulers
-            let! isReady = plan.Fleet.Ready()
-            do! background.Calling.CancelAsync()
+            let! isReady = ctx.Fleet.WaitForReady()
+            do! background.StopClients.CancelAsync()
             do! Task.WhenAll calls
-            plan.Recorder.Working.Stop()
+            ctx.Recorder.LoadTime.Stop()
             do! sampling
 
-            let! agreed = if isReady then Agreement.rest plan.Fleet direct journal else Task.FromResult None
+            let! agreed = if isReady then Agreement.waitForFinalRevision ctx.Fleet direct journal else Task.FromResult None
 
             let! result =
                 task {
                     match agreed with
                     | Some revision ->
-                        do! Agreement.answers plan.NodeConnections journal table
-                        do! Agreement.hold plan.Fleet direct journal revision
-                        do! catchUp plan direct collector revision
+                        do! Agreement.checkAvailability ctx.NodeConnections journal table
+                        do! Agreement.checkHashes ctx.Fleet direct journal revision
+                        do! catchUp ctx direct collector revision
 
-                        if collector.Reached >= revision then
+                        if collector.LastRevision >= revision then
                             let away =
                                 [ for fault in journal.Faults do
                                       if fault.Kind = LeaderSites.name then fault.From, fault.Until ]
 
-                            let calls = plan.Recorder.Take() |> List.sortBy _.Observation.Began |> Observations.withLeaderAway away
+                            let calls = ctx.Recorder.TakeCalls() |> List.sortBy _.Observation.Began |> Observations.withLeaderAway away
 
-                            let observations = Observations.gather (collector.Commands revision) plan.Fleet.ChangelogRevisions calls []
-                            do! watchToTheEnd plan watchers observations.Records
-                            do! Agreement.content direct journal observations.Last
-                            do! Agreement.tables plan.Fleet direct journal plan.TemporaryTables
-                            let watched = watchers |> List.map _.Watched
-                            return Some(check { observations with Watched = watched; Promises = plan.Recorder.TakePromises() })
+                            let observations = Observations.create (collector.Commands revision) ctx.Fleet.ChangelogRevisions calls []
+                            do! waitForWatchers ctx watchers observations.Records
+                            do! Agreement.checkContent direct journal observations.FinalState
+                            do! Agreement.checkTables ctx.Fleet direct journal ctx.TemporaryTables
+                            let watched = watchers |> List.map _.History
+                            return Some(check { observations with Watches = watched; Promises = ctx.Recorder.TakePromises() })
                         else
                             return None
                     | None -> return None
                 }
 
-            do! background.Watching.CancelAsync()
+            do! background.StopWatchers.CancelAsync()
             do! Task.WhenAll watches
 
             if result.IsSome then
                 let! _ =
-                    (direct.To { Site = 0; Node = 0 })
+                    (direct.Client { Site = 0; Node = 0 })
                         .Tables.DeleteAsync(DeleteTableRequest(Name = table), deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
                         .ResponseAsync
 
@@ -263,23 +269,23 @@ module TableRun =
         }
 
     /// None if the nodes did not reach the same state, or another error prevented the checks: then the journal has a finding.
-    let play plan (number: int) (length: TimeSpan) (stop: CancellationToken) lags : Task<Checked option> =
+    let run ctx (number: int) (length: TimeSpan) (stop: CancellationToken) lags : Task<TableResult option> =
         task {
             let background = BackgroundWork()
             let mutable result = None
 
             try
-                let! reached = act plan number length stop lags background
-                result <- reached
+                let! outcome = runAndCheck ctx number length stop lags background
+                result <- outcome
             with e ->
-                plan.Journal.Finds $"table {number} was not finished: {e}"
+                ctx.Journal.AddFinding $"table {number} was not finished: {e}"
 
             for source in background.All do
                 do! source.CancelAsync()
                 source.Dispose()
 
-            if result.IsNone && plan.Journal.Findings.IsEmpty && plan.Journal.Failures.IsEmpty then
-                plan.Journal.Finds $"table {number} could not be checked"
+            if result.IsNone && ctx.Journal.Findings.IsEmpty && ctx.Journal.Failures.IsEmpty then
+                ctx.Journal.AddFinding $"table {number} could not be checked"
 
             return result
         }

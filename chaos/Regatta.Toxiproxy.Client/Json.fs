@@ -17,7 +17,7 @@ let private field (name: string) (node: JsonNode) =
     | value -> value
 
 let text name node = (field name node).GetValue<string>()
-let private whole name node = (field name node).GetValue<int64>()
+let private integer name node = (field name node).GetValue<int64>()
 
 let private streamName stream =
     match stream with
@@ -44,16 +44,16 @@ let private typeAndAttributes toxic =
     | Toxic.Noop -> "noop", []
 
 let private toxic node =
-    let from = field "attributes" node
+    let attrs = field "attributes" node
 
     match text "type" node with
-    | "latency" -> Toxic.Latency(whole "latency" from, whole "jitter" from)
-    | "bandwidth" -> Toxic.Bandwidth(whole "rate" from)
-    | "slow_close" -> Toxic.SlowClose(whole "delay" from)
-    | "timeout" -> Toxic.Timeout(whole "timeout" from)
-    | "reset_peer" -> Toxic.ResetPeer(whole "timeout" from)
-    | "slicer" -> Toxic.Slicer(whole "average_size" from, whole "size_variation" from, whole "delay" from)
-    | "limit_data" -> Toxic.LimitData(whole "bytes" from)
+    | "latency" -> Toxic.Latency(integer "latency" attrs, integer "jitter" attrs)
+    | "bandwidth" -> Toxic.Bandwidth(integer "rate" attrs)
+    | "slow_close" -> Toxic.SlowClose(integer "delay" attrs)
+    | "timeout" -> Toxic.Timeout(integer "timeout" attrs)
+    | "reset_peer" -> Toxic.ResetPeer(integer "timeout" attrs)
+    | "slicer" -> Toxic.Slicer(integer "average_size" attrs, integer "size_variation" attrs, integer "delay" attrs)
+    | "limit_data" -> Toxic.LimitData(integer "bytes" attrs)
     | "noop" -> Toxic.Noop
     | other -> invalid $"a toxic of the unknown type {other}"
 

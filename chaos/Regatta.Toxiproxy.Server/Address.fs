@@ -24,13 +24,13 @@ let split (address: string) =
 let resolveAsync (address: string) =
     task {
         match split (if address = "" then ":0" else address) with
-        | Error why -> return Error why
+        | Error reason -> return Error reason
         | Ok("", port) -> return Ok(IPEndPoint(IPAddress.Loopback, port))
         | Ok(host, port) ->
             try
-                let! found = Dns.GetHostAddressesAsync host
-                let ofV4 = found |> Array.tryFind (fun ip -> ip.AddressFamily = AddressFamily.InterNetwork)
-                return Ok(IPEndPoint(defaultArg ofV4 found[0], port))
+                let! addresses = Dns.GetHostAddressesAsync host
+                let ipv4 = addresses |> Array.tryFind (fun ip -> ip.AddressFamily = AddressFamily.InterNetwork)
+                return Ok(IPEndPoint(defaultArg ipv4 addresses[0], port))
             with
             | :? SocketException
             | :? ArgumentException -> return Error $"lookup {host}: no such host"

@@ -16,19 +16,19 @@ let parse (body: byte array) =
         Error(if body.Length = 0 then "EOF" else e.Message)
 
 /// A field of an object: `fallback` if it is missing or null, an error if `read` fails.
-let field name (read: JsonElement -> 'a option) (what: string) (fallback: 'a) (body: JsonElement) =
+let field name (read: JsonElement -> 'a option) (expected: string) (fallback: 'a) (body: JsonElement) =
     match body.ValueKind with
     | JsonValueKind.Null -> Ok fallback
     | JsonValueKind.Object ->
-        let take found (property: JsonProperty) =
-            match found with
-            | Error _ -> found
-            | Ok _ when not (property.Name.Equals(name, StringComparison.OrdinalIgnoreCase)) -> found
-            | Ok _ when property.Value.ValueKind = JsonValueKind.Null -> found
+        let take acc (property: JsonProperty) =
+            match acc with
+            | Error _ -> acc
+            | Ok _ when not (property.Name.Equals(name, StringComparison.OrdinalIgnoreCase)) -> acc
+            | Ok _ when property.Value.ValueKind = JsonValueKind.Null -> acc
             | Ok _ ->
                 match read property.Value with
                 | Some value -> Ok value
-                | None -> Error $"{name} must be {what}"
+                | None -> Error $"{name} must be {expected}"
 
         Seq.fold take (Ok fallback) (body.EnumerateObject())
     | _ -> Error "it must be an object"
@@ -48,7 +48,7 @@ let private readFlag (element: JsonElement) =
 let flag name fallback body = field name readFlag "true or false" fallback body
 
 /// 1.0 and 1e3 do not count as integers.
-let private readWhole (element: JsonElement) =
+let private readInteger (element: JsonElement) =
     match element.ValueKind with
     | JsonValueKind.Number ->
         match Int64.TryParse(element.GetRawText()) with
@@ -56,9 +56,9 @@ let private readWhole (element: JsonElement) =
         | _ -> None
     | _ -> None
 
-let whole name fallback body = field name readWhole "an integer" fallback body
+let integer name fallback body = field name readInteger "an integer" fallback body
 
-let private readFraction (element: JsonElement) =
+let private readNumber (element: JsonElement) =
     match element.ValueKind with
     | JsonValueKind.Number ->
         match element.TryGetSingle() with
@@ -66,7 +66,7 @@ let private readFraction (element: JsonElement) =
         | _ -> None
     | _ -> None
 
-let fraction name fallback body = field name readFraction "a number" fallback body
+let number name fallback body = field name readNumber "a number" fallback body
 
 /// An object inside the object; null when it is not there.
 let inner name body = field name (ofKind JsonValueKind.Object Some) "an object" None body

@@ -8,14 +8,14 @@ open System.Diagnostics
 let never = Int64.MaxValue
 
 /// About thirty years: longer than any wait, and sums of ticks do not overflow.
-let private longest = 1_000_000_000_000L
+let private maxDuration = 1_000_000_000_000L
 
 let now () = Stopwatch.GetTimestamp()
 
 /// Negative durations count as 0.
-let ofMilliseconds (count: int64) = Math.Clamp(count, 0L, longest) * (Stopwatch.Frequency / 1_000L)
+let ofMilliseconds (count: int64) = Math.Clamp(count, 0L, maxDuration) * (Stopwatch.Frequency / 1_000L)
 
-let ofMicroseconds (count: int64) = Math.Clamp(count, 0L, longest) * Stopwatch.Frequency / 1_000_000L
+let ofMicroseconds (count: int64) = Math.Clamp(count, 0L, maxDuration) * Stopwatch.Frequency / 1_000_000L
 
 /// Milliseconds from now, rounded up so that a timer does not fire early; -1 means no timeout.
 let millisecondsUntil due =

@@ -14,9 +14,9 @@ type internal Connection(chain: ToxicChain, client: Socket, server: Socket) =
     let runAsync (link: Link) =
         task {
             link.Start()
-            do! link.OverAsync()
-            chain.Forget link
-            do! link.StoppedAsync()
+            do! link.WaitForCloseAsync()
+            chain.RemoveLink link
+            do! link.WaitForStagesAsync()
         }
 
     /// Forwards data until the connection ends.

@@ -8,33 +8,33 @@ open System.Threading.Tasks
 /// The shared state of a link's stages: two sockets, a lock, and whether it has ended. Thread-safe.
 [<Sealed>]
 type internal Flow(source: Peer, destination: Peer) =
-    let wakes = List<Wake>()
+    let signals = List<AsyncSignal>()
     let ended = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
-    let mutable over = false
+    let mutable isClosed = false
 
     /// The lock of all stages of the link, never held across a wait.
-    member _.Gate = wakes :> obj
+    member _.Gate = signals :> obj
 
     /// True after the destination was closed. Read it with the lock held, or where a late answer does no harm.
-    member _.Over = over
+    member _.IsClosed = isClosed
 
     member _.Ended: Task = ended.Task
 
     /// With the gate held.
-    member _.Add(wake: Wake) = wakes.Add wake
+    member _.Add(signal: AsyncSignal) = signals.Add signal
 
     /// With the gate held.
-    member _.Remove(wake: Wake) = wakes.Remove wake |> ignore
+    member _.Remove(signal: AsyncSignal) = signals.Remove signal |> ignore
 
     /// Closes the destination and ends all waits.
-    member flow.Finish() =
+    member flow.Close() =
         let first =
             lock flow.Gate (fun () ->
-                let first = not over
-                over <- true
+                let first = not isClosed
+                isClosed <- true
 
-                for wake in wakes do
-                    wake.Set()
+                for signal in signals do
+                    signal.Set()
 
                 first)
 
@@ -53,7 +53,7 @@ type internal Flow(source: Peer, destination: Peer) =
     member flow.SendAsync(bytes: ReadOnlyMemory<byte>) =
         task {
             let! sent = destination.SendAsync bytes
-            if not sent then flow.Finish()
+            if not sent then flow.Close()
         }
 
     /// Runs a task of the link. If it fails, which can only be a bug, the link is closed.
@@ -62,6 +62,6 @@ type internal Flow(source: Peer, destination: Peer) =
             try
                 do! work ()
             with e ->
-                flow.Finish()
+                flow.Close()
                 ExceptionDispatchInfo.Throw e
         }

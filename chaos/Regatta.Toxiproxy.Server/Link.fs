@@ -12,7 +12,7 @@ type internal Link(direction: Direction, source: Peer, destination: Peer, seed: 
     // The buffer size of the original.
     static let bufferSize = 32 * 1024
 
-    static let nothing =
+    static let noopToxic =
         { Name = ""
           Kind = Kind.Noop
           Stream = ""
@@ -21,24 +21,24 @@ type internal Link(direction: Direction, source: Peer, destination: Peer, seed: 
 
     let random = lazy Random seed
     let flow = Flow(source, destination)
-    let first = Stage(flow, nothing, Random.Shared)
+    let first = Stage(flow, noopToxic, Random.Shared)
     let stages = Dictionary<string, Stage>()
-    let working = List<Task>()
+    let stageTasks = List<Task>()
 
     let copyAsync () =
         task {
             let buffer = ArrayPool<byte>.Shared.Rent bufferSize
-            let mutable going = true
+            let mutable running = true
 
-            while going do
+            while running do
                 let! length = flow.ReceiveAsync(Memory(buffer, 0, bufferSize))
                 let bytes = ReadOnlyMemory(buffer, 0, length)
 
                 if length = 0 then first.Close()
                 elif first.IsLast then do! flow.SendAsync bytes
-                else do! first.GiveAsync(Chunk.Copy(bytes, Clock.now ()))
+                else do! first.ForwardAsync(Chunk.Copy(bytes, Clock.now ()))
 
-                going <- length > 0 && not flow.Over
+                running <- length > 0 && not flow.IsClosed
 
             ArrayPool<byte>.Shared.Return buffer
         }
@@ -53,12 +53,12 @@ type internal Link(direction: Direction, source: Peer, destination: Peer, seed: 
 
         if stage.AppendTo first then
             stages.Add(toxic.Name, stage)
-            working.RemoveAll(fun task -> task.IsCompletedSuccessfully) |> ignore
-            working.Add(Task.Run<unit>(fun () -> flow.GuardAsync(fun () -> Behaviour.workAsync stage)))
+            stageTasks.RemoveAll(fun task -> task.IsCompletedSuccessfully) |> ignore
+            stageTasks.Add(Task.Run<unit>(fun () -> flow.GuardAsync(fun () -> Behaviour.runAsync stage)))
 
-    member _.Change(toxic: Toxic) =
+    member _.Update(toxic: Toxic) =
         match stages.TryGetValue toxic.Name with
-        | true, stage -> stage.Change toxic
+        | true, stage -> stage.Update toxic
         | _ -> ()
 
     member _.Remove(toxic: Toxic) =
@@ -72,14 +72,14 @@ type internal Link(direction: Direction, source: Peer, destination: Peer, seed: 
     member _.Start() = copying.Force() |> ignore
 
     /// Closes the destination.
-    member _.Abort() = flow.Finish()
+    member _.Abort() = flow.Close()
 
     /// Completes when both ends are closed.
-    member _.OverAsync() =
+    member _.WaitForCloseAsync() =
         task {
             do! copying.Value
             do! flow.Ended
         }
 
     /// Completes when its stages have stopped, too. It gets no toxics after that.
-    member _.StoppedAsync() = Task.WhenAll working
+    member _.WaitForStagesAsync() = Task.WhenAll stageTasks

@@ -11,7 +11,7 @@ open System.Threading.Tasks
 type internal Listener private (socket: Socket, upstream: string, chain: ToxicChain) =
     let stopping = new CancellationTokenSource()
     let gate = obj ()
-    let serving = HashSet<Task>()
+    let serveTasks = HashSet<Task>()
     let connections = HashSet<Connection> HashIdentity.Reference
 
     /// None when the server cannot be reached.
@@ -57,10 +57,10 @@ type internal Listener private (socket: Socket, upstream: string, chain: ToxicCh
         }
 
     /// Removes connections that have ended successfully.
-    let own (task: Task) =
+    let track (task: Task) =
         lock gate (fun () ->
-            serving.RemoveWhere _.IsCompletedSuccessfully |> ignore
-            serving.Add task |> ignore)
+            serveTasks.RemoveWhere _.IsCompletedSuccessfully |> ignore
+            serveTasks.Add task |> ignore)
 
     let acceptAsync () =
         task {
@@ -68,7 +68,7 @@ type internal Listener private (socket: Socket, upstream: string, chain: ToxicCh
                 while true do
                     try
                         let! client = socket.AcceptAsync stopping.Token
-                        own (serveAsync client)
+                        track (serveAsync client)
                     with :? SocketException as e when e.SocketErrorCode = SocketError.ConnectionReset ->
                         // A client that disconnects before it is accepted must not stop the listener.
                         ()
@@ -76,7 +76,7 @@ type internal Listener private (socket: Socket, upstream: string, chain: ToxicCh
                 ()
         }
 
-    let accepting = acceptAsync ()
+    let acceptLoop = acceptAsync ()
 
     /// The address with the port that the system chose.
     member val Address = string socket.LocalEndPoint
@@ -91,8 +91,8 @@ type internal Listener private (socket: Socket, upstream: string, chain: ToxicCh
             Ok(Listener(socket, upstream, chain))
         with :? SocketException as e ->
             socket.Dispose()
-            let why = if e.SocketErrorCode = SocketError.AddressAlreadyInUse then "address already in use" else e.Message
-            Error $"listen tcp {listen}: bind: {why}"
+            let reason = if e.SocketErrorCode = SocketError.AddressAlreadyInUse then "address already in use" else e.Message
+            Error $"listen tcp {listen}: bind: {reason}"
 
     /// Closes the listener and all its connections, and waits for that.
     member _.StopAsync() =
@@ -100,13 +100,13 @@ type internal Listener private (socket: Socket, upstream: string, chain: ToxicCh
             do! stopping.CancelAsync()
 
             try
-                do! accepting
+                do! acceptLoop
             finally
                 socket.Dispose()
 
                 for connection in lock gate (fun () -> List.ofSeq connections) do
                     connection.Abort()
 
-            do! Task.WhenAll(lock gate (fun () -> List.ofSeq serving))
+            do! Task.WhenAll(lock gate (fun () -> List.ofSeq serveTasks))
             stopping.Dispose()
         }

@@ -13,7 +13,7 @@ type internal Peer(socket: Socket) =
     let gate = obj ()
     let mutable pending = 0
     let mutable closed = false
-    let mutable resets = false
+    let mutable resetsOnClose = false
 
     let tryBegin () =
         lock gate (fun () ->
@@ -73,7 +73,7 @@ type internal Peer(socket: Socket) =
     member _.ResetOnClose() =
         lock gate (fun () ->
             if not closed then
-                resets <- true
+                resetsOnClose <- true
                 socket.LingerState <- LingerOption(true, 0))
 
     /// Closes the socket; sent data still arrives before the end. Idempotent.
@@ -84,4 +84,4 @@ type internal Peer(socket: Socket) =
 
                 // .NET sends an RST if a socket is disposed during an operation. That is only wanted after a reset; otherwise the last
                 // operation disposes the socket.
-                if resets || pending = 0 then socket.Dispose() else shutDown ())
+                if resetsOnClose || pending = 0 then socket.Dispose() else shutDown ())

@@ -16,19 +16,19 @@ type internal Proxies(seed: int) =
             let! started = if input.Enabled then proxy.StartAsync() else task { return Ok() }
 
             match started with
-            | Error refusal -> return Error refusal
+            | Error error -> return Error error
             | Ok() ->
                 proxies[input.Name] <- proxy
                 return Ok proxy
         }
 
     /// As in the original, a proxy with the same addresses is kept, enabled or not.
-    let placeAsync (input: ProxyInput) =
+    let upsertAsync (input: ProxyInput) =
         task {
             match proxies.TryGetValue input.Name with
             | true, existing ->
                 match! existing.DiffersAsync(input.Listen, input.Upstream) with
-                | Error refusal -> return Error refusal
+                | Error error -> return Error error
                 | Ok false -> return Ok existing
                 | Ok true ->
                     do! existing.StopAsync()
@@ -41,10 +41,10 @@ type internal Proxies(seed: int) =
     member _.Find name =
         match proxies.TryGetValue name with
         | true, proxy -> Ok proxy
-        | _ -> Error Refusal.proxyNotFound
+        | _ -> Error ApiError.proxyNotFound
 
     member _.CreateAsync(input: ProxyInput) =
-        task { if proxies.ContainsKey input.Name then return Error Refusal.proxyAlreadyExists else return! startAsync input }
+        task { if proxies.ContainsKey input.Name then return Error ApiError.proxyAlreadyExists else return! startAsync input }
 
     member _.RemoveAsync(proxy: Proxy) =
         task {
@@ -55,18 +55,18 @@ type internal Proxies(seed: int) =
     /// The created or existing proxies, and the error that ended it.
     member _.PopulateAsync(inputs: ProxyInput list) =
         task {
-            let made = List<Proxy>()
-            let mutable failed = None
+            let created = List<Proxy>()
+            let mutable failure = None
             let mutable rest = inputs
 
-            while failed.IsNone && not rest.IsEmpty do
-                match! placeAsync rest.Head with
-                | Ok proxy -> made.Add proxy
-                | Error refusal -> failed <- Some refusal
+            while failure.IsNone && not rest.IsEmpty do
+                match! upsertAsync rest.Head with
+                | Ok proxy -> created.Add proxy
+                | Error error -> failure <- Some error
 
                 rest <- rest.Tail
 
-            return List.ofSeq made, failed
+            return List.ofSeq created, failure
         }
 
     /// Stops at the first proxy that cannot listen.

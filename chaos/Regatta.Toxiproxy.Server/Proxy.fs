@@ -22,10 +22,10 @@ type internal Proxy(name: string, listen: string, upstream: string, seed: int) =
                 return Ok()
             else
                 match! Address.resolveAsync proxy.Listen with
-                | Error why -> return Error(Refusal.cannotListen $"listen tcp: {why}")
+                | Error reason -> return Error(ApiError.cannotListen $"listen tcp: {reason}")
                 | Ok address ->
                     match Listener.Start(address, proxy.Upstream, toxics) with
-                    | Error why -> return Error(Refusal.cannotListen why)
+                    | Error reason -> return Error(ApiError.cannotListen reason)
                     | Ok started ->
                         listener <- Some started
                         proxy.Listen <- started.Address
@@ -46,7 +46,7 @@ type internal Proxy(name: string, listen: string, upstream: string, seed: int) =
     member proxy.DiffersAsync(listen: string, upstream: string) =
         task {
             match! Address.resolveAsync listen with
-            | Error why -> return Error(Refusal.cannotListen why)
+            | Error reason -> return Error(ApiError.cannotListen reason)
             | Ok resolved -> return Ok(proxy.Listen <> string resolved || proxy.Upstream <> upstream)
         }
 
@@ -54,7 +54,7 @@ type internal Proxy(name: string, listen: string, upstream: string, seed: int) =
     member proxy.UpdateAsync(input: ProxyInput) =
         task {
             match! proxy.DiffersAsync(input.Listen, input.Upstream) with
-            | Error refusal -> return Error refusal
+            | Error error -> return Error error
             | Ok differs ->
                 if differs then
                     do! proxy.StopAsync()

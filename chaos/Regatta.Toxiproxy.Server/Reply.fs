@@ -58,9 +58,9 @@ let private writeProxy (writer: Utf8JsonWriter) (proxy: Proxy) =
         writer.WritePropertyName "toxics"
         writeArray writer writeToxic proxy.Toxics.All)
 
-let private writeRefusal (writer: Utf8JsonWriter) (refusal: Refusal) =
-    writer.WriteString("error", refusal.Message)
-    writer.WriteNumber("status", refusal.Status)
+let private writeError (writer: Utf8JsonWriter) (error: ApiError) =
+    writer.WriteString("error", error.Message)
+    writer.WriteNumber("status", error.Status)
 
 let toxic value = json (fun writer -> writeToxic writer value)
 let toxics values = json (fun writer -> writeArray writer writeToxic values)
@@ -75,15 +75,15 @@ let proxies (values: Proxy list) =
                 writeProxy writer value))
 
 /// The resulting proxies, and the error that stopped the request. An empty list is null, as in the original.
-let populated (values: Proxy list) (refusal: Refusal option) =
+let populated (values: Proxy list) (error: ApiError option) =
     json (fun writer ->
         writeObject writer (fun () ->
-            Option.iter (writeRefusal writer) refusal
+            Option.iter (writeError writer) error
             writer.WritePropertyName "proxies"
 
             match values with
             | [] -> writer.WriteNullValue()
             | values -> writeArray writer writeProxy values))
 
-let refusal value = json (fun writer -> writeObject writer (fun () -> writeRefusal writer value))
+let error value = json (fun writer -> writeObject writer (fun () -> writeError writer value))
 let version (value: string) = json (fun writer -> writeObject writer (fun () -> writer.WriteString("version", value)))

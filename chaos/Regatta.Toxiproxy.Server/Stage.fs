@@ -5,7 +5,7 @@ open System.Collections.Generic
 
 /// The next item of a stage.
 [<RequireQualifiedAccess; Struct; NoComparison; NoEquality>]
-type internal Taken =
+type internal StageInput =
     | Chunk of Chunk
     /// The stream has ended.
     | End
@@ -14,13 +14,13 @@ type internal Taken =
 
 /// The state of a stage.
 [<RequireQualifiedAccess; Struct>]
-type internal Work =
+type internal StageAction =
     | Act of Kind
     | Leave
     | Nothing
 
 [<RequireQualifiedAccess; Struct>]
-type private Offer =
+type private OfferResult =
     | Accepted
     | Full
     | AtOutlet
@@ -36,17 +36,17 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
         | _ -> 1
 
     let queue = Queue<Chunk>()
-    let wake = Wake()
+    let signal = AsyncSignal()
     let mutable toxic = toxic
     let mutable previous: Stage | null = null
     let mutable next: Stage | null = null
     let mutable ended = false
     let mutable closed = false
     let mutable interrupted = false
-    let mutable leaving = false
-    let mutable left = false
+    let mutable isRemoving = false
+    let mutable isRemoved = false
 
-    let idle () = closed || left || flow.Over
+    let isDone () = closed || isRemoved || flow.IsClosed
 
     /// Call this with the lock held. Signals writers that wait for space in the queue.
     let dequeue () =
@@ -56,55 +56,55 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
 
         queue.Dequeue()
 
-    /// Waits until `there` is true, or until the given time (then false). `there` is called with the lock held.
-    let untilAsync (there: unit -> bool) due =
+    /// Waits until `condition` is true, or until the given time (then false). `condition` is called with the lock held.
+    let untilAsync (condition: unit -> bool) due =
         task {
-            let mutable met = lock flow.Gate there
+            let mutable met = lock flow.Gate condition
 
             while not met && Clock.now () < due do
-                let! _ = wake.WaitAsync(Clock.millisecondsUntil due)
-                met <- lock flow.Gate there
+                let! _ = signal.WaitAsync(Clock.millisecondsUntil due)
+                met <- lock flow.Gate condition
 
             return met
         }
 
-    do lock flow.Gate (fun () -> flow.Add wake)
+    do lock flow.Gate (fun () -> flow.Add signal)
 
     member _.Random = random
 
     /// The toxic's state for this connection: passed bytes. Only used by the task of this stage.
-    member val Passed = 0L with get, set
+    member val PassedBytes = 0L with get, set
 
     member private _.SetPrevious(value: Stage | null) = previous <- value
     member private _.SetNext(value: Stage | null) = next <- value
 
     /// With the gate held.
-    member private _.Wake() = wake.Set()
+    member private _.Wake() = signal.Set()
 
     /// With the gate held.
     member private _.Enqueue(chunk: Chunk) =
         if closed || queue.Count >= capacity then
-            Offer.Full
+            OfferResult.Full
         else
             queue.Enqueue chunk
-            wake.Set()
-            Offer.Accepted
+            signal.Set()
+            OfferResult.Accepted
 
     /// With the gate held.
-    member private _.HasRoom = not closed && queue.Count < capacity
+    member private _.HasCapacity = not closed && queue.Count < capacity
 
     /// With the gate held.
     member private _.EndInput() =
         ended <- true
-        wake.Set()
+        signal.Set()
 
     member private _.Offer(chunk: Chunk) =
         lock flow.Gate (fun () ->
             match next with
-            | _ when idle () ->
+            | _ when isDone () ->
                 chunk.Release()
-                Offer.Accepted
-            | null -> Offer.AtOutlet
+                OfferResult.Accepted
+            | null -> OfferResult.AtOutlet
             | next -> next.Enqueue chunk)
 
     /// Whether this stage directly follows the socket.
@@ -115,12 +115,12 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
         lock flow.Gate (fun () ->
             let last = first.Last()
 
-            if not (flow.Over || last.IsClosed) then
+            if not (flow.IsClosed || last.IsClosed) then
                 last.SetNext stage
                 previous <- last
                 true
             else
-                flow.Remove wake
+                flow.Remove signal
                 false)
 
     member private stage.Last() : Stage =
@@ -135,16 +135,16 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
         lock flow.Gate (fun () ->
             interrupted <- false
 
-            if idle () then Work.Nothing
-            elif leaving then (if ended && queue.Count = 0 then Work.Act Kind.Noop else Work.Leave)
-            elif random.NextSingle() < toxic.Toxicity then Work.Act toxic.Kind
-            else Work.Act Kind.Noop)
+            if isDone () then StageAction.Nothing
+            elif isRemoving then (if ended && queue.Count = 0 then StageAction.Act Kind.Noop else StageAction.Leave)
+            elif random.NextSingle() < toxic.Toxicity then StageAction.Act toxic.Kind
+            else StageAction.Act Kind.Noop)
 
-    member _.Change(changed: Toxic) =
+    member _.Update(changed: Toxic) =
         lock flow.Gate (fun () ->
             toxic <- changed
             interrupted <- true
-            wake.Set())
+            signal.Set())
 
     /// Removes the toxic: queued data is passed on without delay, and then the stage ends. Does not wait for that.
     member stage.Remove() =
@@ -153,57 +153,57 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
         | Kind.Timeout _ -> stage.Close()
         | _ ->
             lock flow.Gate (fun () ->
-                leaving <- true
+                isRemoving <- true
                 interrupted <- true
-                wake.Set())
+                signal.Set())
 
     /// Waits for data until the given time; false if there is none.
-    member _.ReadyAsync due = untilAsync (fun () -> interrupted || ended || queue.Count > 0 || idle ()) due
+    member _.WaitForInputAsync due = untilAsync (fun () -> interrupted || ended || queue.Count > 0 || isDone ()) due
 
     member private _.Take() =
         lock flow.Gate (fun () ->
-            if interrupted || idle () then Taken.Interrupted
-            elif queue.Count > 0 then Taken.Chunk(dequeue ())
-            else Taken.End)
+            if interrupted || isDone () then StageInput.Interrupted
+            elif queue.Count > 0 then StageInput.Chunk(dequeue ())
+            else StageInput.End)
 
     member stage.TakeAsync() =
         task {
-            let! _ = stage.ReadyAsync Clock.never
+            let! _ = stage.WaitForInputAsync Clock.never
             return stage.Take()
         }
 
     /// Waits until the given time; false if interrupted.
     member _.WaitAsync due =
         task {
-            let! met = untilAsync (fun () -> interrupted || idle ()) due
+            let! met = untilAsync (fun () -> interrupted || isDone ()) due
             return not met
         }
 
     /// Waits until the given time, also if the toxic changes; false if the link ends.
-    member _.WaitOutAsync due =
+    member _.WaitUninterruptedAsync due =
         task {
-            let! met = untilAsync idle due
+            let! met = untilAsync isDone due
             return not met
         }
 
     /// Passes a chunk on when there is space in the next queue. Only drops it if the link has ended.
-    member stage.GiveAsync(chunk: Chunk) =
+    member stage.ForwardAsync(chunk: Chunk) =
         task {
             let mutable offer = stage.Offer chunk
 
-            while offer = Offer.Full do
+            while offer = OfferResult.Full do
                 let! _ =
                     untilAsync
                         (fun () ->
-                            idle ()
+                            isDone ()
                             || match next with
                                | null -> true
-                               | next -> next.HasRoom)
+                               | next -> next.HasCapacity)
                         Clock.never
 
                 offer <- stage.Offer chunk
 
-            if offer = Offer.AtOutlet then
+            if offer = OfferResult.AtOutlet then
                 do! flow.SendAsync chunk.Bytes
                 chunk.Release()
         }
@@ -212,9 +212,9 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
     member stage.Close() =
         let atOutlet =
             lock flow.Gate (fun () ->
-                let first = not (closed || left)
+                let first = not (closed || isRemoved)
                 closed <- true
-                wake.Set()
+                signal.Set()
 
                 match next with
                 | null -> first
@@ -222,7 +222,7 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
                     if first then next.EndInput()
                     false)
 
-        if atOutlet then flow.Finish()
+        if atOutlet then flow.Close()
 
     /// Resets both sides of the connection when the end of the stream has passed the chain.
     member stage.Reset() =
@@ -231,16 +231,16 @@ type internal Stage(flow: Flow, toxic: Toxic, random: Random) =
 
     /// The next chunk that must be passed on before the stage can end. If there is none, the stage has ended, or only the end of the stream
     /// is left.
-    member _.LeaveOrTake() =
+    member _.TakeOrUnlink() =
         lock flow.Gate (fun () ->
-            if queue.Count > 0 && not (idle ()) then
+            if queue.Count > 0 && not (isDone ()) then
                 ValueSome(dequeue ())
-            elif ended || idle () then
+            elif ended || isDone () then
                 ValueNone
             else
                 // The stage is empty, so connecting its neighbours keeps the order of bytes.
-                left <- true
-                flow.Remove wake
+                isRemoved <- true
+                flow.Remove signal
 
                 match previous with
                 | null -> ()

@@ -8,7 +8,7 @@ type internal ToxicChain(seed: int) =
     let gate = obj ()
     let links = HashSet<Link> HashIdentity.Reference
     let mutable toxics: Toxic list = []
-    let mutable opened = 0
+    let mutable linkCount = 0
 
     let linksOf (toxic: Toxic) = links |> Seq.filter (fun link -> link.Direction = toxic.Direction)
     let find name = toxics |> List.tryFind (fun toxic -> toxic.Name = name)
@@ -20,8 +20,8 @@ type internal ToxicChain(seed: int) =
             link.Remove toxic
 
     let openLink direction source destination =
-        let link = Link(direction, source, destination, Seed.mix seed opened)
-        opened <- opened + 1
+        let link = Link(direction, source, destination, Seed.mix seed linkCount)
+        linkCount <- linkCount + 1
 
         for toxic in toxics do
             if toxic.Direction = direction then link.Add toxic
@@ -47,12 +47,12 @@ type internal ToxicChain(seed: int) =
                 link.Add toxic)
 
     /// Replaces the toxic of the same name and direction.
-    member _.Change(toxic: Toxic) =
+    member _.Update(toxic: Toxic) =
         lock gate (fun () ->
             toxics <- toxics |> List.map (fun other -> if other.Name = toxic.Name then toxic else other)
 
             for link in linksOf toxic do
-                link.Change toxic)
+                link.Update toxic)
 
     member _.Remove(toxic: Toxic) = lock gate (fun () -> remove toxic)
     member _.Clear() = lock gate (fun () -> List.iter remove toxics)
@@ -61,4 +61,4 @@ type internal ToxicChain(seed: int) =
     member _.Open(client: Peer, server: Peer) =
         lock gate (fun () -> openLink Direction.Upstream client server, openLink Direction.Downstream server client)
 
-    member _.Forget(link: Link) = lock gate (fun () -> links.Remove link |> ignore)
+    member _.RemoveLink(link: Link) = lock gate (fun () -> links.Remove link |> ignore)

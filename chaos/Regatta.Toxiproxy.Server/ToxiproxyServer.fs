@@ -14,7 +14,7 @@ open Regatta.Toxiproxy.Server
 /// A Toxiproxy server in this process: its HTTP API on a loopback port that the system chooses, and its proxies. Disposing it closes all
 /// proxies and their connections. Thread-safe.
 [<Sealed>]
-type ToxiproxyServer private (web: WebApplication, proxies: Proxies, turn: SemaphoreSlim, url: Uri) =
+type ToxiproxyServer private (web: WebApplication, proxies: Proxies, gate: SemaphoreSlim, url: Uri) =
     static let version = "2.12.0-regatta"
 
     /// The undecoded path, so that an encoded slash in a name does not separate segments, as in the original.
@@ -33,25 +33,25 @@ type ToxiproxyServer private (web: WebApplication, proxies: Proxies, turn: Semap
             return body.ToArray()
         }
 
-    static let answerAsync (routes: Routes) (turn: SemaphoreSlim) (context: HttpContext) : Task =
+    static let handleAsync (routes: Routes) (gate: SemaphoreSlim) (context: HttpContext) : Task =
         task {
             let! body = readAsync context.Request
-            do! turn.WaitAsync context.RequestAborted
+            do! gate.WaitAsync context.RequestAborted
 
-            let! answer =
+            let! response =
                 task {
                     try
-                        return! routes.AnswerAsync(context.Request.Method, pathOf context, string context.Request.Headers.UserAgent, body)
+                        return! routes.HandleAsync(context.Request.Method, pathOf context, string context.Request.Headers.UserAgent, body)
                     finally
-                        turn.Release() |> ignore
+                        gate.Release() |> ignore
                 }
 
-            context.Response.StatusCode <- answer.Status
-            answer.ContentType |> Option.iter (fun kind -> context.Response.ContentType <- kind)
+            context.Response.StatusCode <- response.Status
+            response.ContentType |> Option.iter (fun kind -> context.Response.ContentType <- kind)
 
-            if answer.Body.Length > 0 then
-                context.Response.ContentLength <- answer.Body.Length
-                do! context.Response.Body.WriteAsync(ReadOnlyMemory answer.Body)
+            if response.Body.Length > 0 then
+                context.Response.ContentLength <- response.Body.Length
+                do! context.Response.Body.WriteAsync(ReadOnlyMemory response.Body)
         }
 
     /// The address of the API.
@@ -64,11 +64,11 @@ type ToxiproxyServer private (web: WebApplication, proxies: Proxies, turn: Semap
             builder.WebHost.UseKestrelCore().ConfigureKestrel(fun options -> options.Listen(IPAddress.Loopback, 0)) |> ignore
             let web = builder.Build()
             let proxies = Proxies(seed |> Option.defaultWith Random.Shared.Next)
-            let turn = new SemaphoreSlim 1
+            let gate = new SemaphoreSlim 1
             let routes = Routes(proxies, version)
-            web.Run(RequestDelegate(answerAsync routes turn))
+            web.Run(RequestDelegate(handleAsync routes gate))
             do! web.StartAsync token
-            return new ToxiproxyServer(web, proxies, turn, Uri(Seq.head web.Urls))
+            return new ToxiproxyServer(web, proxies, gate, Uri(Seq.head web.Urls))
         }
 
     interface IAsyncDisposable with
@@ -77,7 +77,7 @@ type ToxiproxyServer private (web: WebApplication, proxies: Proxies, turn: Semap
                 task {
                     do! web.StopAsync()
                     // From here on no proxy is created, not even by requests that are still running.
-                    do! turn.WaitAsync()
+                    do! gate.WaitAsync()
                     do! proxies.StopAsync()
                     do! web.DisposeAsync()
                 }

@@ -57,7 +57,7 @@ module Changelog =
         { changelog with Last = revision; Records = Map.add revision effects changelog.Records }
 
     /// Compacts the revisions below `oldest`. A lower bound than before changes nothing; the highest possible one is the next revision.
-    let trim oldest changelog =
+    let compact oldest changelog =
         let bound = oldest |> max changelog.Oldest |> min (changelog.Last + 1L)
         let without records revision = Map.remove revision records
         let kept = Seq.fold without changelog.Records (seq { changelog.Oldest .. bound - 1L })
@@ -71,7 +71,7 @@ module Changelog =
 
     /// The events of a watch of a range from a revision on: every change once, in revision order, the changes of a revision together.
     let watch range from changelog =
-        let concerns event =
+        let isInRange event =
             match event with
             | Event.Put { Key = key }
             | Event.Delete key -> KeyRange.contains range key
@@ -79,6 +79,6 @@ module Changelog =
         since from changelog
         |> Result.map (fun records ->
             [ for revision, effects in records do
-                  match Effect.toEvents effects |> List.filter concerns with
+                  match Effect.toEvents effects |> List.filter isInRange with
                   | [] -> ()
                   | events -> revision, events ])

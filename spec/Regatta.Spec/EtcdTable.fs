@@ -49,76 +49,76 @@ type Refusal =
     | Compacted
 
 /// `Count` is the number of all keys in the range.
-type Found = { Records: (Key * Record) list; More: bool; Count: int64 }
+type RangeResult = { Records: (Key * Record) list; More: bool; Count: int64 }
 
 [<RequireQualifiedAccess>]
 type Response =
-    | Read of Found
+    | Read of RangeResult
     | Put of prevKv: (Key * Record) option
     | Delete of deleted: int64 * prevKvs: (Key * Record) list
     | Txn of succeeded: bool * responses: Response list
 
-/// `Past` has the records of every revision.
+/// `Snapshots` has the records of every revision.
 type State =
     { Revision: Revision
-      Past: Map<Revision, Records>
+      Snapshots: Map<Revision, Records>
       Compacted: Revision
       Leases: Map<Lease, int64> }
 
-let create = { Revision = 0L; Past = Map [ 0L, Map.empty ]; Compacted = 0L; Leases = Map.empty }
+let create = { Revision = 0L; Snapshots = Map [ 0L, Map.empty ]; Compacted = 0L; Leases = Map.empty }
 
-let records (state: State) = state.Past[state.Revision]
+let records (state: State) = state.Snapshots[state.Revision]
 
-let private within (keys: KeyRange) (records: Records) = records |> Map.toList |> List.filter (fst >> KeyRange.contains keys)
+let private inRange (keys: KeyRange) (records: Records) = records |> Map.toList |> List.filter (fst >> KeyRange.contains keys)
 
 /// A range without keys is compared like a missing key.
 let private missing = { Value = Bytes.Empty; Create = 0L; Mod = 0L; Version = 0L; Lease = 0L }
 
-let private holds (records: Records) (compared: Compare) =
+let private holds (records: Records) (comparison: Compare) =
     let related order =
-        match compared.Relation with
+        match comparison.Relation with
         | Relation.Equal -> order = 0
         | Relation.NotEqual -> order <> 0
         | Relation.Greater -> order > 0
         | Relation.Less -> order < 0
 
     let matches record =
-        match compared.Operand with
+        match comparison.Operand with
         | Operand.Version number -> related (compare record.Version number)
         | Operand.Create revision -> related (compare record.Create revision)
         | Operand.Mod revision -> related (compare record.Mod revision)
         | Operand.Lease lease -> related (compare record.Lease lease)
         | Operand.Value value -> related (compare record.Value value)
 
-    match within compared.Keys records, compared.Operand with
+    match inRange comparison.Keys records, comparison.Operand with
     | [], Operand.Value _ -> false
     | [], _ -> matches missing
-    | found, _ -> found |> List.forall (snd >> matches)
+    | kvs, _ -> kvs |> List.forall (snd >> matches)
 
 /// A transaction whose branches are chosen, those of inner ones, too: all compares see the state before it.
-type private Chosen =
+type private ResolvedOp =
     | Plain of Op
-    | Inner of succeeded: bool * Chosen list
+    | Inner of succeeded: bool * ResolvedOp list
 
-let rec private choose records (txn: Txn) =
+let rec private resolve records (txn: Txn) =
     let succeeded = List.forall (holds records) txn.Compares
 
-    let chosen =
+    let resolved =
         (if succeeded then txn.Success else txn.Failure)
         |> List.map (function
-            | Op.Txn inner -> Inner(choose records inner)
+            | Op.Txn inner -> Inner(resolve records inner)
             | op -> Plain op)
 
-    succeeded, chosen
+    succeeded, resolved
 
-let rec private operations chosen =
-    chosen
+let rec private operations resolved =
+    resolved
     |> List.collect (function
         | Plain op -> [ op ]
         | Inner(_, inner) -> operations inner)
 
 /// Puts are checked before reads. Nothing has changed yet.
-let private refusal (state: State) operations =
+let private validate (state: State) operations =
     let ofPut (put: Put) =
         if (put.Value.IsNone || put.Lease.IsNone) && not (Map.containsKey put.Key (records state)) then
             Some Refusal.KeyNotFound
@@ -139,7 +139,7 @@ let private refusal (state: State) operations =
             | _ -> None)
 
     match puts with
-    | Some refused -> Some refused
+    | Some error -> Some error
     | None ->
         operations
         |> List.tryPick (function
@@ -147,58 +147,58 @@ let private refusal (state: State) operations =
             | _ -> None)
 
 let private read (read: Read) (records: Records) =
-    let found = within read.Keys records
+    let kvs = inRange read.Keys records
 
-    let shown =
+    let page =
         if read.CountOnly then []
-        elif read.Limit > 0L then List.truncate (int read.Limit) found
-        else found
+        elif read.Limit > 0L then List.truncate (int read.Limit) kvs
+        else kvs
 
     let strip (key, record: Record) = key, (if read.KeysOnly then { record with Value = Bytes.Empty } else record)
 
-    { Records = List.map strip shown
-      More = not read.CountOnly && shown.Length < found.Length
-      Count = int64 found.Length }
+    { Records = List.map strip page
+      More = not read.CountOnly && page.Length < kvs.Length
+      Count = int64 kvs.Length }
 
 /// The records during a transaction. A key that is put and deleted again is a change, too.
-type private Work = { Records: Records; IsChanged: bool }
+type private TxnState = { Records: Records; IsChanged: bool }
 
 /// Executes one operation at a revision; each sees the earlier ones.
-let rec private perform (state: State) revision chosen (work: Work) : Response * Work =
-    match chosen with
-    | Plain(Op.Read wanted) ->
-        let at = if wanted.At > 0L then state.Past[wanted.At] else work.Records
-        Response.Read(read wanted at), work
+let rec private perform (state: State) revision resolved (work: TxnState) : Response * TxnState =
+    match resolved with
+    | Plain(Op.Read request) ->
+        let snapshot = if request.At > 0L then state.Snapshots[request.At] else work.Records
+        Response.Read(read request snapshot), work
     | Plain(Op.Put put) ->
-        let former = Map.tryFind put.Key work.Records
-        let kept = defaultArg former missing
+        let previous = Map.tryFind put.Key work.Records
+        let old = defaultArg previous missing
 
         let record =
-            { Value = defaultArg put.Value kept.Value
-              Create = if former.IsSome then kept.Create else revision
+            { Value = defaultArg put.Value old.Value
+              Create = if previous.IsSome then old.Create else revision
               Mod = revision
-              Version = kept.Version + 1L
-              Lease = defaultArg put.Lease kept.Lease }
+              Version = old.Version + 1L
+              Lease = defaultArg put.Lease old.Lease }
 
-        let prevKv = if put.PrevKv then former |> Option.map (fun former -> put.Key, former) else None
+        let prevKv = if put.PrevKv then previous |> Option.map (fun previous -> put.Key, previous) else None
         Response.Put prevKv, { Records = Map.add put.Key record work.Records; IsChanged = true }
     | Plain(Op.Delete(keys, prevKv)) ->
-        let found = within keys work.Records
-        let left = List.fold (fun left (key, _) -> Map.remove key left) work.Records found
+        let kvs = inRange keys work.Records
+        let remaining = List.fold (fun remaining (key, _) -> Map.remove key remaining) work.Records kvs
 
-        Response.Delete(int64 found.Length, (if prevKv then found else [])),
-        { Records = left; IsChanged = work.IsChanged || not found.IsEmpty }
+        Response.Delete(int64 kvs.Length, (if prevKv then kvs else [])),
+        { Records = remaining; IsChanged = work.IsChanged || not kvs.IsEmpty }
     | Plain(Op.Txn _) -> invalidOp "its branch was chosen before"
     | Inner(succeeded, inner) ->
         let responses, work = List.mapFold (fun work op -> perform state revision op work) work inner
         Response.Txn(succeeded, responses), work
 
 /// The next revision, unless nothing has changed.
-let private advance (state: State) (work: Work) =
+let private advance (state: State) (work: TxnState) =
     if work.IsChanged then
         { state with
             Revision = state.Revision + 1L
-            Past = Map.add (state.Revision + 1L) work.Records state.Past }
+            Snapshots = Map.add (state.Revision + 1L) work.Records state.Snapshots }
     else
         state
 
@@ -206,12 +206,12 @@ let private advance (state: State) (work: Work) =
 let apply (state: State) command : State * Result<Response option, Refusal> =
     match command with
     | Command.Txn txn ->
-        let chosen = choose (records state) txn
+        let resolved = resolve (records state) txn
 
-        match refusal state (operations (snd chosen)) with
-        | Some refused -> state, Error refused
+        match validate state (operations (snd resolved)) with
+        | Some error -> state, Error error
         | None ->
-            let response, work = perform state (state.Revision + 1L) (Inner chosen) { Records = records state; IsChanged = false }
+            let response, work = perform state (state.Revision + 1L) (Inner resolved) { Records = records state; IsChanged = false }
             advance state work, Ok(Some response)
     | Command.Compact revision when revision > state.Revision -> state, Error Refusal.FutureRevision
     | Command.Compact revision when revision <= state.Compacted -> state, Error Refusal.Compacted
@@ -220,6 +220,6 @@ let apply (state: State) command : State * Result<Response option, Refusal> =
     | Command.Grant(lease, ttl) -> { state with Leases = Map.add lease ttl state.Leases }, Ok None
     | Command.Revoke lease when not (Map.containsKey lease state.Leases) -> state, Error Refusal.LeaseNotFound
     | Command.Revoke lease ->
-        let left = records state |> Map.filter (fun _ record -> record.Lease <> lease)
-        let work = { Records = left; IsChanged = left.Count < (records state).Count }
+        let remaining = records state |> Map.filter (fun _ record -> record.Lease <> lease)
+        let work = { Records = remaining; IsChanged = remaining.Count < (records state).Count }
         { advance state work with Leases = Map.remove lease state.Leases }, Ok None

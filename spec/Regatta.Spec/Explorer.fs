@@ -3,37 +3,37 @@ namespace Regatta.Spec
 open System.Collections.Generic
 
 /// The result of a search through all states of a transition system.
-type Explored<'State> =
+type ExplorationResult<'State> =
     {
         /// Number of distinct states until an invariant was violated.
         States: int
         /// The violated invariant, and the shortest path to it from an initial state.
-        Broken: (string * 'State list) option
+        Violation: (string * 'State list) option
     }
 
 module Explorer =
-    /// Breadth-first search of all reachable states. `key` identifies states; `rules` are the invariants.
-    let explore (initial: 'State seq) (next: 'State -> 'State seq) (key: 'State -> 'Key) (rules: (string * ('State -> bool)) list) =
-        let before = Dictionary<'Key, 'State voption>()
-        let waiting = Queue<'State>()
+    /// Breadth-first search of all reachable states. `key` identifies states; `invariants` are the invariants.
+    let explore (initial: 'State seq) (next: 'State -> 'State seq) (key: 'State -> 'Key) (invariants: (string * ('State -> bool)) list) =
+        let parents = Dictionary<'Key, 'State voption>()
+        let queue = Queue<'State>()
 
-        let rec way (state: 'State) path =
-            match before[key state] with
-            | ValueSome earlier -> way earlier (state :: path)
+        let rec pathTo (state: 'State) path =
+            match parents[key state] with
+            | ValueSome parent -> pathTo parent (state :: path)
             | ValueNone -> state :: path
 
-        let broken state = rules |> List.tryFind (fun (_, holds) -> not (holds state))
+        let findViolation state = invariants |> List.tryFind (fun (_, holds) -> not (holds state))
 
-        let see origin state = if before.TryAdd(key state, origin) then waiting.Enqueue state
+        let visit origin state = if parents.TryAdd(key state, origin) then queue.Enqueue state
 
-        Seq.iter (see ValueNone) initial
-        let mutable found = None
+        Seq.iter (visit ValueNone) initial
+        let mutable violation = None
 
-        while Option.isNone found && waiting.Count > 0 do
-            let state = waiting.Dequeue()
+        while Option.isNone violation && queue.Count > 0 do
+            let state = queue.Dequeue()
 
-            match broken state with
-            | Some(name, _) -> found <- Some(name, way state [])
-            | None -> next state |> Seq.iter (see (ValueSome state))
+            match findViolation state with
+            | Some(name, _) -> violation <- Some(name, pathTo state [])
+            | None -> next state |> Seq.iter (visit (ValueSome state))
 
-        { States = before.Count; Broken = found }
+        { States = parents.Count; Violation = violation }

@@ -14,41 +14,41 @@ type Reason =
 /// The first invalid event of the follower site with its reason, or the number of states it has shown. A follower site that adopted another
 /// history may go back.
 let check (leader: Event seq) (follower: Event seq) : Result<int, Event * Reason> =
-    let had = HashSet<Shown>()
+    let leaderStates = HashSet<RevisionHash>()
     let latest = Dictionary<struct (int64 * int64), int64>()
 
     for event in leader do
         match event.Act with
         | Applied(_, _, now, passed) ->
-            for shown in now :: passed do
-                had.Add shown |> ignore
+            for state in now :: passed do
+                leaderStates.Add state |> ignore
         | _ -> ()
 
     let mutable count = 0
 
-    let strange event =
+    let findViolation event =
         match event.Act with
         | Applied(group, _, now, _) ->
             count <- count + 1
-            let place = struct (event.Node, group)
+            let key = struct (event.Node, group)
 
             let before =
-                match latest.TryGetValue place with
+                match latest.TryGetValue key with
                 | true, revision -> revision
                 | _ -> 0L
 
-            latest[place] <- now.Revision
+            latest[key] <- now.Revision
 
-            if now.Revision > 0L && not (had.Contains now) then Some(event, ShowsWhatItsLeaderSiteHasNot)
+            if now.Revision > 0L && not (leaderStates.Contains now) then Some(event, ShowsWhatItsLeaderSiteHasNot)
             elif now.Revision < before then Some(event, GoesBack)
             else None
         | Began _ ->
-            for place in List.ofSeq latest.Keys do
-                if (let struct (node, _) = place in node = event.Node) then latest.Remove place |> ignore
+            for key in List.ofSeq latest.Keys do
+                if (let struct (node, _) = key in node = event.Node) then latest.Remove key |> ignore
 
             None
         | _ -> None
 
-    match Seq.tryPick strange follower with
-    | Some found -> Error found
+    match Seq.tryPick findViolation follower with
+    | Some violation -> Error violation
     | None -> Ok count

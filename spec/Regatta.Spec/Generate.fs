@@ -27,18 +27,18 @@ module Generate =
     let value = Gen.frequency [ 2, Gen.elements values; 1, number ]
     let private flag = Gen.elements [ true; false ]
 
-    let private narrow =
+    let private narrowRange =
         Gen.oneof [ Gen.map KeyRange.single key; Gen.map (fun (key: Key) -> KeyRange.between key (key.Append Bytes.Zero)) key ]
 
     /// Empty and inverted ranges are among them.
-    let private wide =
+    let private wideRange =
         Gen.frequency
             [ 4, Gen.map2 KeyRange.between key key
               2, Gen.map KeyRange.prefix key
               2, Gen.map KeyRange.from key
               1, Gen.constant KeyRange.all ]
 
-    let range = Gen.frequency [ 2, narrow; 3, wide ]
+    let range = Gen.frequency [ 2, narrowRange; 3, wideRange ]
 
     let rangeOp =
         gen {
@@ -58,7 +58,7 @@ module Generate =
     /// Mostly narrow, so that tables are not emptied all the time.
     let deleteOp =
         gen {
-            let! range = Gen.frequency [ 6, narrow; 1, wide ]
+            let! range = Gen.frequency [ 6, narrowRange; 1, wideRange ]
             let! prevKv = flag
             let! count = flag
             return { Range = range; PrevKv = prevKv; Count = count }
@@ -76,16 +76,16 @@ module Generate =
             let! range = Gen.frequency [ 3, Gen.map KeyRange.single key; 2, range ]
             let! relation = Gen.elements [ Relation.Equal; Relation.NotEqual; Relation.Greater; Relation.Less ]
             let selected = Reading.select range state.Entries
-            let found = selected |> List.tryHead |> Option.map _.Entry
-            let of' field = near (found |> Option.map field |> Option.defaultValue 0L)
-            let stored = found |> Option.map _.Value |> Option.defaultValue Bytes.Empty
+            let entry = selected |> List.tryHead |> Option.map _.Entry
+            let nearField field = near (entry |> Option.map field |> Option.defaultValue 0L)
+            let stored = entry |> Option.map _.Value |> Option.defaultValue Bytes.Empty
 
             let! operand =
                 Gen.oneof
                     [ Gen.oneof [ value; Gen.constant stored ] |> Gen.map Operand.Value
-                      of' _.Version |> Gen.map Operand.Version
-                      of' _.CreateRevision |> Gen.map Operand.CreateRevision
-                      of' _.ModRevision |> Gen.map Operand.ModRevision
+                      nearField _.Version |> Gen.map Operand.Version
+                      nearField _.CreateRevision |> Gen.map Operand.CreateRevision
+                      nearField _.ModRevision |> Gen.map Operand.ModRevision
                       near (int64 selected.Length) |> Gen.map Operand.Count
                       Gen.constant Operand.Exists ]
 
@@ -94,14 +94,14 @@ module Generate =
 
     /// Half of them are chosen so that they hold. Otherwise true compares, and transactions with only true ones, would be rare.
     let compare (state: State) =
-        let choose candidates wanted =
+        let choose candidates mustHold =
             candidates
-            |> List.tryFind (fun compared -> wanted && Reading.holds compared state.Entries)
+            |> List.tryFind (fun comparison -> mustHold && Reading.holds comparison state.Entries)
             |> Option.defaultValue (List.head candidates)
 
         Gen.map2 choose (Gen.listOfLength 4 (anyCompare state)) flag
 
-    let private listUpTo longest item = Gen.choose (0, longest) |> Gen.bind (fun length -> Gen.listOfLength length item)
+    let private listUpTo maxLength item = Gen.choose (0, maxLength) |> Gen.bind (fun length -> Gen.listOfLength length item)
 
     let private txnOf op (state: State) =
         gen {
@@ -143,17 +143,17 @@ module Generate =
 
     /// A list of steps, each generated for the state after the previous ones.
     let unfold (step: 'state -> Gen<'step>) (advance: 'state -> 'step -> 'state) start length =
-        let rec from state left steps =
-            if left = 0 then
+        let rec loop state remaining steps =
+            if remaining = 0 then
                 Gen.constant (List.rev steps)
             else
-                step state |> Gen.bind (fun next -> from (advance state next) (left - 1) (next :: steps))
+                step state |> Gen.bind (fun next -> loop (advance state next) (remaining - 1) (next :: steps))
 
-        from start length []
+        loop start length []
 
     let incarnation = { History = System.Guid "6f0e9d5c-3a41-4c5e-9a1b-2f7d8c3b4a59"; Number = 1L }
 
-    /// Up to `longest` mutating commands for a new table.
-    let script longest =
+    /// Up to `maxLength` mutating commands for a new table.
+    let script maxLength =
         let advance state command = Table.apply state command |> fst
-        Gen.choose (0, longest) |> Gen.bind (unfold command advance (Table.create incarnation))
+        Gen.choose (0, maxLength) |> Gen.bind (unfold command advance (Table.create incarnation))

@@ -7,9 +7,9 @@ open System.Collections.Generic
 type Access =
     {
         /// The value that it read, None for a missing key; nothing if the client did not get it.
-        Found: Value option voption
+        Observed: Value option voption
         /// The values that it may have written: none for a read, several for a call whose executed branch is unknown.
-        Left: Value option list
+        MayWrite: Value option list
         Began: int64
         /// None: the outcome is unknown, so it may take effect at any later time, or never.
         Ended: int64 option
@@ -21,7 +21,7 @@ type Access =
 module Linearizability =
     /// A state of the search: the calls that have taken effect, and the key's value.
     [<Struct; CustomEquality; NoComparison>]
-    type private Tried =
+    type private SearchState =
         { Words: uint64 array
           Value: int }
 
@@ -36,16 +36,16 @@ module Linearizability =
 
         override this.Equals other =
             match other with
-            | :? Tried as other -> this.Value = other.Value && this.Words.AsSpan().SequenceEqual(ReadOnlySpan other.Words)
+            | :? SearchState as other -> this.Value = other.Value && this.Words.AsSpan().SequenceEqual(ReadOnlySpan other.Words)
             | _ -> false
 
     /// The set of calls that have taken effect. Ended calls are ordered by their start, so the set is almost a prefix.
-    type private Done(ended: int, open': int) =
+    type private LinearizedSet(ended: int, pendingCount: int) =
         let closed = Array.create ended false
-        let pending = Array.create open' false
+        let pending = Array.create pendingCount false
         let mutable low = 0
-        let mutable left = ended
-        member _.IsAll = left = 0
+        let mutable remaining = ended
+        member _.IsComplete = remaining = 0
         /// All ended calls before this index have taken effect.
         member _.Low = low
         member _.Has index = if index < ended then closed[index] else pending[index - ended]
@@ -55,7 +55,7 @@ module Linearizability =
                 pending[index - ended] <- value
             else
                 closed[index] <- value
-                left <- if value then left - 1 else left + 1
+                remaining <- if value then remaining - 1 else remaining + 1
                 if not value then low <- min low index
 
                 while low < ended && closed[low] do
@@ -67,14 +67,14 @@ module Linearizability =
                 [| for start in from..64..upTo ->
                        let mutable word = 0UL
 
-                       for place in start .. min upTo (start + 63) do
-                           if flags[place] then word <- word ||| (1UL <<< (place - start))
+                       for i in start .. min upTo (start + 63) do
+                           if flags[i] then word <- word ||| (1UL <<< (i - start))
 
                        word |]
 
-            let behind = bits closed low (min limit ended - 1)
-            let last = behind |> Array.tryFindIndexBack ((<>) 0UL) |> Option.defaultValue -1
-            Array.concat [ bits pending 0 (open' - 1); [| uint64 low |]; Array.truncate (last + 1) behind ]
+            let tail = bits closed low (min limit ended - 1)
+            let last = tail |> Array.tryFindIndexBack ((<>) 0UL) |> Option.defaultValue -1
+            Array.concat [ bits pending 0 (pendingCount - 1); [| uint64 low |]; Array.truncate (last + 1) tail ]
 
     /// Values as numbers; 0 is a missing key.
     let private number () =
@@ -84,7 +84,7 @@ module Linearizability =
         | None -> 0
         | Some value ->
             match numbers.TryGetValue value with
-            | true, known -> known
+            | true, n -> n
             | _ ->
                 numbers[value] <- numbers.Count + 1
                 numbers.Count
@@ -94,130 +94,136 @@ module Linearizability =
         let number = number ()
         let ended = accesses |> List.filter _.Ended.IsSome |> List.sortBy _.Began |> Array.ofList
         // A write of unknown outcome whose value was never read does not influence the check.
-        let found =
+        let observed =
             HashSet
                 [ for access in accesses do
-                      match access.Found with
+                      match access.Observed with
                       | ValueSome(Some value) -> value
                       | _ -> () ]
 
-        let matters access =
-            access.Left
+        let isRelevant access =
+            access.MayWrite
             |> List.exists (function
-                | Some value -> found.Contains value
+                | Some value -> observed.Contains value
                 | None -> true)
 
         let pending =
             accesses
-            |> List.filter (fun access -> access.Ended.IsNone && matters access)
-            |> List.sortBy (fun access -> access.Left, access.Began)
+            |> List.filter (fun access -> access.Ended.IsNone && isRelevant access)
+            |> List.sortBy (fun access -> access.MayWrite, access.Began)
             |> Array.ofList
 
         let all = Array.append ended pending
 
-        let finds =
+        let reads =
             all
             |> Array.map (fun access ->
-                match access.Found with
+                match access.Observed with
                 | ValueSome value -> number value
                 | ValueNone -> -1)
 
-        let leaves = all |> Array.map (fun access -> access.Left |> List.map number |> Array.ofList)
-        let began = all |> Array.map _.Began
+        let writes = all |> Array.map (fun access -> access.MayWrite |> List.map number |> Array.ofList)
+        let starts = all |> Array.map _.Began
         let ends = all |> Array.map (fun access -> defaultArg access.Ended Int64.MaxValue)
-        let effects = Done(ended.Length, pending.Length)
-        let tried = HashSet<Tried>()
+        let linearized = LinearizedSet(ended.Length, pending.Length)
+        let visited = HashSet<SearchState>()
         // For each call that has taken effect: its index, the index of its written value, and the previous value.
         let path = Stack<struct (int * int * int)>()
 
         /// A call cannot take effect if it started after the end of another one that has not taken effect yet.
         let horizon () =
             let mutable earliest = Int64.MaxValue
-            let mutable index = effects.Low
+            let mutable index = linearized.Low
 
-            while index < ended.Length && began[index] <= earliest do
-                if not (effects.Has index) then earliest <- min earliest ends[index]
+            while index < ended.Length && starts[index] <= earliest do
+                if not (linearized.Has index) then earliest <- min earliest ends[index]
                 index <- index + 1
 
             earliest, index
 
         /// Open calls that change nothing are postponed; of equal ones the first one is tried first.
-        let isIdle index value =
+        let isRedundant index value =
             index >= ended.Length
-            && (Array.forall ((=) value) leaves[index]
-                || (index > ended.Length && leaves[index] = leaves[index - 1] && not (effects.Has(index - 1))))
+            && (Array.forall ((=) value) writes[index]
+                || (index > ended.Length && writes[index] = writes[index - 1] && not (linearized.Has(index - 1))))
 
         /// The next call to try from this index on, and the value that it writes.
         let rec next value (earliest, limit) index choice =
             if index >= all.Length then
                 ValueNone
-            elif index < effects.Low then
-                next value (earliest, limit) effects.Low 0
+            elif index < linearized.Low then
+                next value (earliest, limit) linearized.Low 0
             elif index >= limit && index < ended.Length then
                 next value (earliest, limit) ended.Length 0
-            elif effects.Has index || isIdle index value || began[index] > earliest || (finds[index] >= 0 && finds[index] <> value) then
+            elif
+                linearized.Has index
+                || isRedundant index value
+                || starts[index] > earliest
+                || (reads[index] >= 0 && reads[index] <> value)
+            then
                 next value (earliest, limit) (index + 1) 0
-            elif leaves[index].Length = 0 && choice = 0 then
+            elif writes[index].Length = 0 && choice = 0 then
                 ValueSome(struct (index, choice, value))
-            elif choice < leaves[index].Length then
-                ValueSome(struct (index, choice, leaves[index][choice]))
+            elif choice < writes[index].Length then
+                ValueSome(struct (index, choice, writes[index][choice]))
             else
                 next value (earliest, limit) (index + 1) 0
 
         let rec go value index choice =
-            if effects.IsAll then
+            if linearized.IsComplete then
                 true
             else
                 let earliest, limit = horizon ()
 
                 match next value (earliest, limit) index choice with
-                | ValueSome(struct (index, choice, left)) ->
-                    effects.Set(index, true)
+                | ValueSome(struct (index, choice, written)) ->
+                    linearized.Set(index, true)
 
-                    if tried.Add { Words = effects.Words limit; Value = left } then
+                    if visited.Add { Words = linearized.Words limit; Value = written } then
                         path.Push(struct (index, choice, value))
-                        go left 0 0
+                        go written 0 0
                     else
-                        effects.Set(index, false)
+                        linearized.Set(index, false)
                         go value index (choice + 1)
                 | ValueNone when path.Count = 0 -> false
                 | ValueNone ->
                     let struct (index, choice, before) = path.Pop()
-                    effects.Set(index, false)
+                    linearized.Set(index, false)
                     go before index (choice + 1)
 
         go (number first) 0 0
 
-    let private hasKey (range: KeyRange) keys =
+    let private keysInRange (range: KeyRange) keys =
         if KeyRange.isSingle range then [ range.Key ] else keys |> List.filter (KeyRange.contains range)
 
     /// The result of a range for each key; none if the range may have been truncated before the key.
-    let private foundBy keys (op: RangeOp) (answer: RangeAnswer) =
-        let isWhole = op.Projection = Projection.Full && not answer.More
-        let values = Map.ofList [ for kv in answer.Kvs -> kv.Key, kv.Entry.Value ]
-        [ if isWhole then for key in hasKey op.Range keys -> key, Map.tryFind key values ]
+    let private observedBy keys (op: RangeOp) (result: RangeReply) =
+        let isComplete = op.Projection = Projection.Full && not result.More
+        let values = Map.ofList [ for kv in result.Kvs -> kv.Key, kv.Entry.Value ]
+        [ if isComplete then for key in keysInRange op.Range keys -> key, Map.tryFind key values ]
 
     /// The effect of a branch's operations on each key: the value that the first operation observed before any write, and the value that
     /// the last one left.
     let private branch keys (ops: (Op * Response option) list) =
-        let merge known (key, found: Value option voption, left: Value option option) =
-            let oldFound, oldLeft = Map.tryFind key known |> Option.defaultValue (ValueNone, None)
-            let first = if oldFound.IsSome || oldLeft.IsSome then oldFound else found
-            Map.add key (first, (if left.IsSome then left else oldLeft)) known
+        let merge acc (key, observed: Value option voption, written: Value option option) =
+            let oldObserved, oldWritten = Map.tryFind key acc |> Option.defaultValue (ValueNone, None)
+            let first = if oldObserved.IsSome || oldWritten.IsSome then oldObserved else observed
+            Map.add key (first, (if written.IsSome then written else oldWritten)) acc
 
-        let did op =
+        let effectsOf op =
             match op with
             | Op.Put put, Some(Response.Put previous) when put.PrevKv ->
                 [ put.Key, ValueSome(previous |> Option.map _.Entry.Value), Some(Some put.Value) ]
             | Op.Put put, _ -> [ put.Key, ValueNone, Some(Some put.Value) ]
             | Op.Delete delete, Some(Response.Delete(_, previous)) when delete.PrevKv ->
-                [ for key in hasKey delete.Range keys ->
+                [ for key in keysInRange delete.Range keys ->
                       key, ValueSome(previous |> List.tryFind (fun kv -> kv.Key = key) |> Option.map _.Entry.Value), Some None ]
-            | Op.Delete delete, _ -> [ for key in hasKey delete.Range keys -> key, ValueNone, Some None ]
-            | Op.Range range, Some(Response.Range answer) -> [ for key, value in foundBy keys range answer -> key, ValueSome value, None ]
+            | Op.Delete delete, _ -> [ for key in keysInRange delete.Range keys -> key, ValueNone, Some None ]
+            | Op.Range range, Some(Response.Range result) ->
+                [ for key, value in observedBy keys range result -> key, ValueSome value, None ]
             | Op.Range _, _ -> []
 
-        ops |> List.collect did |> List.fold merge Map.empty
+        ops |> List.collect effectsOf |> List.fold merge Map.empty
 
     let private ofTxn keys (txn: Txn) response =
         match response with
@@ -227,7 +233,7 @@ module Linearizability =
             [ branch keys (Seq.zip ops (Seq.map Some responses) |> List.ofSeq) ]
         | _ -> [ for ops in [ txn.Success; txn.Failure ] -> branch keys [ for op in ops -> op, None ] ]
 
-    let private waysOf keys request response =
+    let private branchesOf keys request response =
         match request with
         | Request.Write(Command.Put op) -> [ branch keys [ Op.Put op, response ] ]
         | Request.Write(Command.Delete op) -> [ branch keys [ Op.Delete op, response ] ]
@@ -248,20 +254,20 @@ module Linearizability =
                 | Outcome.Unknown
                 | Outcome.Refused -> None, None
 
-            let ways = if call.Outcome = Outcome.Refused then [] else waysOf keys call.Request response
+            let branches = if call.Outcome = Outcome.Refused then [] else branchesOf keys call.Request response
 
-            [ for key in ways |> List.collect (Map.toList >> List.map fst) |> List.distinct do
-                  let here = ways |> List.choose (Map.tryFind key)
+            [ for key in branches |> List.collect (Map.toList >> List.map fst) |> List.distinct do
+                  let keyEffects = branches |> List.choose (Map.tryFind key)
 
                   let access =
-                      { Found = fst here.Head
-                        Left = here |> List.choose snd
+                      { Observed = fst keyEffects.Head
+                        MayWrite = keyEffects |> List.choose snd
                         Began = call.Began
                         Ended = ended }
                   // A read without an answer has no effect.
-                  if ended.IsSome || not access.Left.IsEmpty then key, access ]
+                  if ended.IsSome || not access.MayWrite.IsEmpty then key, access ]
 
-        calls |> List.collect ofCall |> List.groupBy fst |> List.map (fun (key, found) -> key, List.map snd found) |> Map.ofList
+        calls |> List.collect ofCall |> List.groupBy fst |> List.map (fun (key, group) -> key, List.map snd group) |> Map.ofList
 
     /// The keys without a linearization.
     let check (first: State) (calls: Observation list) : Key list =
@@ -285,7 +291,7 @@ module Linearizability =
 
         let rec keysIn response =
             match response with
-            | Response.Range answer -> answer.Kvs |> List.map _.Key
+            | Response.Range result -> result.Kvs |> List.map _.Key
             | Response.Delete(_, previous) -> previous |> List.map _.Key
             | Response.Put previous -> previous |> Option.map _.Key |> Option.toList
             | Response.Txn(_, responses) -> List.collect keysIn responses

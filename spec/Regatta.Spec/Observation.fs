@@ -35,14 +35,14 @@ module Observation =
 
     /// For each call: of the calls that ended before its start, the one with the greatest mark. The calls must be ordered by their start.
     /// O(n log n) in total.
-    let lastBefore (mark: 'call -> int64) (ended: 'call -> int64) (calls: 'call list) =
+    let lastBefore (rank: 'call -> int64) (ended: 'call -> int64) (calls: 'call list) =
         let byEnd = calls |> List.sortBy ended |> Array.ofList
         let mutable next = 0
         let mutable greatest: 'call option = None
 
-        fun (began: int64) ->
-            while next < byEnd.Length && ended byEnd[next] < began do
-                if greatest |> Option.forall (fun known -> mark byEnd[next] > mark known) then greatest <- Some byEnd[next]
+        fun (startedAt: int64) ->
+            while next < byEnd.Length && ended byEnd[next] < startedAt do
+                if greatest |> Option.forall (fun best -> rank byEnd[next] > rank best) then greatest <- Some byEnd[next]
                 next <- next + 1
 
             greatest

@@ -13,20 +13,20 @@ type Step =
 
 /// Index and term of a log's last entry.
 [<Struct>]
-type End = { Index: int64; Term: int64 }
+type LogPosition = { Index: int64; Term: int64 }
 
 /// A group's part of a log database.
-type Kept = { Term: int64; Vote: int64; Snapshot: End; Log: End }
+type LogState = { Term: int64; Vote: int64; Snapshot: LogPosition; Log: LogPosition }
 
 /// A table at a revision, with its chain hash.
 [<Struct>]
-type Shown = { Revision: int64; Chain: string }
+type RevisionHash = { Revision: int64; Chain: string }
 
 type Act =
     /// `Crash`, or `Wipe` if the disk is empty; for the first start of a node neither. `groupCommits`: the number of group commits on disk.
     | Began of members: int64 * groupCommits: int64
     /// The state of a group when it was opened.
-    | Opened of group: int64 * Kept * commit: int64
+    | Opened of group: int64 * LogState * commit: int64
     /// `Campaign`, `Vote`, `UpdateTerm`, `Propose`, `Receive`, `Install` or `Rejoin`, identified by the written records.
     | Wrote of group: int64 * Step list
     /// A group commit contains all writes before this,
@@ -42,7 +42,7 @@ type Act =
     /// `Commit` on the leader of the entry's term; otherwise a part of `Receive` or `Install`.
     | Committed of group: int64 * index: int64
     /// The table's current state, and the known states since the last event.
-    | Applied of group: int64 * index: int64 * now: Shown * passed: Shown list
+    | Applied of group: int64 * index: int64 * now: RevisionHash * passed: RevisionHash list
 
 /// Time in nanoseconds of a clock that all nodes share. The lines of one run of a node are numbered from 1.
 type Event = { Time: int64; Node: int64; Number: int64; Act: Act }
@@ -61,19 +61,19 @@ module Line =
             Hard(number term, number vote, number snapshot, number snapshotTerm) :: steps rest
         | other -> raise (FormatException $"no step of a log: {other}")
 
-    let rec private shown words =
+    let rec private hashes words =
         match words with
         | [] -> []
-        | revision :: chain :: rest -> { Revision = number revision; Chain = chain } :: shown rest
+        | revision :: chain :: rest -> { Revision = number revision; Chain = chain } :: hashes rest
         | other -> raise (FormatException $"no revision and chain hash: {other}")
 
-    let private act what words =
-        match what, words with
+    let private act kind words =
+        match kind, words with
         | "wrote", group :: written -> Wrote(number group, steps written)
         | "applied", group :: index :: revision :: chain :: passed ->
-            Applied(number group, number index, { Revision = number revision; Chain = chain }, shown passed)
+            Applied(number group, number index, { Revision = number revision; Chain = chain }, hashes passed)
         | _ ->
-            match what, List.map number words with
+            match kind, List.map number words with
             | "began", [ members; groupCommits ] -> Began(members, groupCommits)
             | "opened", [ group; term; vote; snapshot; snapshotTerm; last; lastTerm; commit ] ->
                 let snapshot, log = { Index = snapshot; Term = snapshotTerm }, { Index = last; Term = lastTerm }
@@ -84,14 +84,14 @@ module Line =
             | "matched", [ group; term; index ] -> Matched(group, term, index)
             | "counted", [ group; term; by; index ] -> Counted(group, term, by, index)
             | "committed", [ group; index ] -> Committed(group, index)
-            | _ -> raise (FormatException $"no event of a trace: {what}")
+            | _ -> raise (FormatException $"no event of a trace: {kind}")
 
     /// Fails with a message if the line is invalid.
     let parse (line: string) =
         try
             match List.ofArray (line.Split ' ') with
-            | time :: node :: place :: what :: words ->
-                { Time = number time; Node = number node; Number = number place; Act = act what words }
+            | time :: node :: sequence :: kind :: words ->
+                { Time = number time; Node = number node; Number = number sequence; Act = act kind words }
             | _ -> raise (FormatException "it is too short")
         with
         | :? FormatException
@@ -100,14 +100,14 @@ module Line =
 /// Merges the traces of several runs by time.
 let merge (runs: Event seq list) =
     seq {
-        let waiting = PriorityQueue<IEnumerator<Event>, int64>()
-        let await (run: IEnumerator<Event>) = if run.MoveNext() then waiting.Enqueue(run, run.Current.Time) else run.Dispose()
+        let queue = PriorityQueue<IEnumerator<Event>, int64>()
+        let advance (run: IEnumerator<Event>) = if run.MoveNext() then queue.Enqueue(run, run.Current.Time) else run.Dispose()
 
         for run in runs do
-            await (run.GetEnumerator())
+            advance (run.GetEnumerator())
 
-        while waiting.Count > 0 do
-            let run = waiting.Dequeue()
+        while queue.Count > 0 do
+            let run = queue.Dequeue()
             run.Current
-            await run
+            advance run
     }

@@ -24,21 +24,21 @@ module Reading =
 
     /// The complete answer to a range, independent of paging. Filters are applied before the limit: filtered keys do not count towards the
     /// limit or `More`. With CountOnly the count stops at the limit and `More` is set.
-    let range (op: RangeOp) (filter: RevisionFilter) entries : RangeAnswer =
+    let range (op: RangeOp) (filter: RevisionFilter) entries : RangeReply =
         let matching = select op.Range entries |> List.filter (fun kv -> passes filter kv.Entry)
         let total = int64 matching.Length
         let count = if op.Limit > 0L then min op.Limit total else total
 
-        let shown =
+        let kvs =
             match op.Projection with
             | Projection.Full -> List.truncate (int count) matching
             | Projection.KeysOnly ->
                 List.truncate (int count) matching |> List.map (fun kv -> { kv with Entry = { kv.Entry with Value = Bytes.Empty } })
             | Projection.CountOnly -> []
 
-        { Kvs = shown; More = total > count; Count = count }
+        { Kvs = kvs; More = total > count; Count = count }
 
-    let private related relation order =
+    let private satisfies relation order =
         match relation with
         | Relation.Equal -> order = 0
         | Relation.NotEqual -> order <> 0
@@ -48,17 +48,17 @@ module Reading =
     /// Whether a compare holds. A count is about the whole range. For other operands every key must match, and an empty range is false.
     /// A missing single key has no value, so even NotEqual is false. Its version and revisions are 0, so "create if absent" can be a
     /// compare.
-    let holds (compared: Compare) entries =
-        let found = select compared.Range entries |> List.map _.Entry
-        let against operand stored = related compared.Relation (compare stored operand)
-        let all matches = not found.IsEmpty && List.forall matches found
-        let isMissing = found.IsEmpty && KeyRange.isSingle compared.Range
+    let holds (comparison: Compare) entries =
+        let selected = select comparison.Range entries |> List.map _.Entry
+        let against operand stored = satisfies comparison.Relation (compare stored operand)
+        let all matches = not selected.IsEmpty && List.forall matches selected
+        let isMissing = selected.IsEmpty && KeyRange.isSingle comparison.Range
         let number (field: Entry -> int64) operand = if isMissing then against operand 0L else all (field >> against operand)
 
-        match compared.Operand with
+        match comparison.Operand with
         | Operand.Value value -> all (fun entry -> against value entry.Value)
         | Operand.Version version -> number _.Version version
         | Operand.CreateRevision revision -> number _.CreateRevision revision
         | Operand.ModRevision revision -> number _.ModRevision revision
-        | Operand.Count count -> against count (int64 found.Length)
-        | Operand.Exists -> not found.IsEmpty
+        | Operand.Count count -> against count (int64 selected.Length)
+        | Operand.Exists -> not selected.IsEmpty

@@ -54,5 +54,5 @@ let rec private reachesLeaderSite (state: State) passed site =
     not (List.contains site passed) && state.Relay.TryFind site |> Option.forall (reachesLeaderSite state (site :: passed))
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list =
+let invariants: (string * (State -> bool)) list =
     [ "NoCycle", (fun state -> Seq.forall (reachesLeaderSite state []) state.Relay.Keys) ]

@@ -15,7 +15,7 @@ type Delta = { Probe: int; Received: int; Common: int; Change: Change }
 type State =
     { Revisions: int list
       Probes: int list
-      Answer: Delta option
+      Response: Delta option
       Sent: Row option
       Row: Row option
       IsTooFresh: bool }
@@ -36,7 +36,7 @@ type Fault =
 let initial =
     [ { Revisions = [ 1 ]
         Probes = []
-        Answer = None
+        Response = None
         Sent = None
         Row = None
         IsTooFresh = false } ]
@@ -54,7 +54,7 @@ let private answers fault now (state: State) probe common =
         let change = if isSame then Same else Replaced row
 
         { state with
-            Answer = Some { Probe = probe; Received = now; Common = common; Change = change }
+            Response = Some { Probe = probe; Received = now; Common = common; Change = change }
             Sent = row }
 
     [ send (if fault = DoesNotWithdrawATable then state.Sent else None)
@@ -67,19 +67,19 @@ let private receive fault now (state: State) (delta: Delta) =
         | Same -> state.Row
         | Replaced row -> row
 
-    let asked =
+    let probedAt =
         match fault with
         | CountsFromTheArrival -> now
         | CountsFromTheLatestProbe -> List.last state.Probes
         | _ -> state.Probes[delta.Probe]
 
     let isTooFresh (row: Row) =
-        let time = asked - (delta.Received - defaultArg row.Time delta.Common)
+        let time = probedAt - (delta.Received - defaultArg row.Time delta.Common)
         time >= 0 && state.Revisions[time] > row.Revision
 
     { state with
         Probes = List.skip (delta.Probe + 1) state.Probes
-        Answer = None
+        Response = None
         Row = row
         IsTooFresh = Option.exists isTooFresh row }
 
@@ -92,17 +92,17 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
         if state.Probes.Length < bounds.MaxProbes then yield { state with Probes = state.Probes @ [ now ] }
 
-        match state.Answer with
+        match state.Response with
         | Some delta -> yield receive fault now state delta
         | None ->
             for probe, common in List.allPairs [ 0 .. state.Probes.Length - 1 ] [ 0..now ] do
                 yield! answers fault now state probe common
 
         let kept = if fault = KeepsTheRowsOfTheLastStream then state.Row else None
-        yield { state with Probes = []; Answer = None; Sent = None; Row = kept }
+        yield { state with Probes = []; Response = None; Sent = None; Row = kept }
     }
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list =
+let invariants: (string * (State -> bool)) list =
     [ "WatermarksAreTrue", (fun state -> not state.IsTooFresh)
-      "RowsAgree", (fun state -> state.Answer.IsSome || state.Row = state.Sent) ]
+      "RowsAgree", (fun state -> state.Response.IsSome || state.Row = state.Sent) ]

@@ -7,7 +7,7 @@ type Kind =
     | Rollback
     | RollbackNow
 
-type Trouble =
+type Incident =
     | NoTrouble
     | NewController
     | Rejection
@@ -25,17 +25,17 @@ type Step =
 
 type Completed = { Content: int; IsRolledBack: bool }
 type Release = { Kind: Kind; Content: int; Ring: int; Age: int }
-type Tick = { Kind: Kind; Ring: int; Trouble: Trouble; Where: int; Step: Step }
+type Tick = { Kind: Kind; Ring: int; Incident: Incident; Where: int; Step: Step }
 
 /// Rings start at 1. Completed releases are listed newest first.
 type State =
     { Completed: Completed list
       Release: Release option
       Rings: int list
-      Remembered: Set<int>
+      Blocked: Set<int>
       Bad: Set<int>
       HasReturned: bool
-      Goals: Set<int>
+      RollbackTargets: Set<int>
       Waited: int
       Last: Tick option }
 
@@ -60,7 +60,7 @@ type Fault =
     | AbortsAtTheDeadline
     | RestartsTheDeadline
 
-let private isFailure trouble = trouble = Rejection || trouble = OldRejection || trouble = FailedCheck
+let private isFailure incident = incident = Rejection || incident = OldRejection || incident = FailedCheck
 let private entering kind content ring = Some { Kind = kind; Content = content; Ring = ring; Age = 0 }
 let private completed content = { Content = content; IsRolledBack = false }
 let private isReportedAsStuck (bounds: Bounds) (release: Release) = release.Age = bounds.Deadline
@@ -69,10 +69,10 @@ let initial (bounds: Bounds) =
     [ { Completed = [ completed 2; completed 1 ]
         Release = None
         Rings = List.replicate bounds.LastRing 2
-        Remembered = Set.empty
+        Blocked = Set.empty
         Bad = Set.empty
         HasReturned = false
-        Goals = Set.empty
+        RollbackTargets = Set.empty
         Waited = 0
         Last = None } ]
 
@@ -93,7 +93,7 @@ let private decide (next: Release option) (state: State) =
 let private markBad contents forgets (state: State) =
     { state with
         Bad = state.Bad + contents
-        Remembered = if forgets then state.Remembered else state.Remembered + contents }
+        Blocked = if forgets then state.Blocked else state.Blocked + contents }
 
 let private rollBack (bounds: Bounds) fault (state: State) kind =
     let isTarget (earlier: Completed) =
@@ -112,13 +112,13 @@ let private rollBack (bounds: Bounds) fault (state: State) kind =
     [ if target <> state.Stable || state.Release.IsSome then
           { state with
               Completed = { Content = state.Stable; IsRolledBack = target <> state.Stable } :: state.Completed.Tail
-              Goals = state.Goals.Add target }
+              RollbackTargets = state.RollbackTargets.Add target }
           |> markBad (Set.remove target (set (state.Stable :: replaced))) (fault = ForgetsWhatWasRolledBack)
           |> decide (entering kind target ring) ]
 
-let private stepOfChange (bounds: Bounds) fault (release: Release) trouble where =
-    match trouble with
-    | _ when isFailure trouble -> Abort
+let private stepOfChange (bounds: Bounds) fault (release: Release) incident where =
+    match incident with
+    | _ when isFailure incident -> Abort
     | ReadersLeave when where = release.Ring || fault = AbortsWhenReadersLeaveLater -> Abort
     | _ when isReportedAsStuck bounds release && fault = AbortsAtTheDeadline -> Abort
     | _ when where < release.Ring && fault = IgnoresAnUnknownEarlierRing -> Pass
@@ -127,21 +127,21 @@ let private stepOfChange (bounds: Bounds) fault (release: Release) trouble where
     | AllSitesDown when where = bounds.LastRing || fault = PassesARingWithoutSites -> Pass
     | _ -> Hold
 
-let private stepOfRollback (bounds: Bounds) fault (release: Release) trouble where =
-    let isHeld = trouble = Rejection || (trouble <> NoTrouble && fault = WantsProofForARollback)
+let private stepOfRollback (bounds: Bounds) fault (release: Release) incident where =
+    let isHeld = incident = Rejection || (incident <> NoTrouble && fault = WantsProofForARollback)
 
-    if isFailure trouble && fault = AbortsARollback then Abort
+    if isFailure incident && fault = AbortsARollback then Abort
     elif isHeld && where = release.Ring && release.Ring < bounds.LastRing then Hold
     else Pass
 
-let private tick (bounds: Bounds) fault (state: State) (release: Release) where trouble =
+let private tick (bounds: Bounds) fault (state: State) (release: Release) where incident =
     let count ticks = min (ticks + 1) bounds.Deadline
 
     let step =
         if release.Kind = Change then
-            stepOfChange bounds fault release trouble where
+            stepOfChange bounds fault release incident where
         else
-            stepOfRollback bounds fault release trouble where
+            stepOfRollback bounds fault release incident where
 
     let after =
         match step with
@@ -149,7 +149,7 @@ let private tick (bounds: Bounds) fault (state: State) (release: Release) where 
         | Pass when release.Ring < bounds.LastRing -> decide (entering release.Kind release.Content (release.Ring + 1)) state
         | Pass -> decide None { state with Completed = completed release.Content :: state.Completed }
         | Hold ->
-            let age = if trouble = NewController && fault = RestartsTheDeadline then 0 else count release.Age
+            let age = if incident = NewController && fault = RestartsTheDeadline then 0 else count release.Age
             { state with Release = Some { release with Age = age }; Waited = count state.Waited }
 
     { after with
@@ -157,7 +157,7 @@ let private tick (bounds: Bounds) fault (state: State) (release: Release) where 
             Some
                 { Kind = release.Kind
                   Ring = release.Ring
-                  Trouble = trouble
+                  Incident = incident
                   Where = where
                   Step = step } }
 
@@ -167,36 +167,38 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
         match state.Release with
         | None ->
-            for content in state.Bad.Add 3 - state.Remembered.Add state.Stable do
-                decide (entering Change content 1) { state with Goals = Set.empty }
+            for content in state.Bad.Add 3 - state.Blocked.Add state.Stable do
+                decide (entering Change content 1) { state with RollbackTargets = Set.empty }
         | Some release ->
             yield! List.map (tick bounds fault state release release.Ring) [ NoTrouble; NewController ]
 
-            for trouble in [ Rejection; OldRejection; FailedCheck; ReadersLeave; Silence; OneSiteDown; AllSitesDown ] do
+            for incident in [ Rejection; OldRejection; FailedCheck; ReadersLeave; Silence; OneSiteDown; AllSitesDown ] do
                 for where in 1 .. release.Ring do
-                    tick bounds fault state release where trouble
+                    tick bounds fault state release where incident
     }
 
 /// The invariants with their names in TLA+.
-let rules (bounds: Bounds) : (string * (State -> bool)) list =
-    let wasWell last =
-        last.Trouble = NoTrouble || last.Trouble = OneSiteDown || (last.Trouble = AllSitesDown && last.Where = bounds.LastRing)
+let invariants (bounds: Bounds) : (string * (State -> bool)) list =
+    let wasHealthy last =
+        last.Incident = NoTrouble
+        || last.Incident = OneSiteDown
+        || (last.Incident = AllSitesDown && last.Where = bounds.LastRing)
 
     let after step (holds: Tick -> bool) state = state.Last |> Option.forall (fun last -> last.Step <> step || holds last)
 
-    let goesBack state =
+    let rollbackProceeds state =
         after Abort _.Kind.IsChange state
-        && after Hold (fun last -> last.Kind = Change || (last.Kind = Rollback && last.Trouble = Rejection)) state
+        && after Hold (fun last -> last.Kind = Change || (last.Kind = Rollback && last.Incident = Rejection)) state
         && state.Release
-           |> Option.forall (fun release -> release.Kind <> RollbackNow || List.forall state.Goals.Contains state.Rings)
+           |> Option.forall (fun release -> release.Kind <> RollbackNow || List.forall state.RollbackTargets.Contains state.Rings)
 
     let completesOrIsStuck state =
-        after Abort (fun last -> isFailure last.Trouble || (last.Trouble = ReadersLeave && last.Where = last.Ring)) state
-        && after Hold (wasWell >> not) state
+        after Abort (fun last -> isFailure last.Incident || (last.Incident = ReadersLeave && last.Where = last.Ring)) state
+        && after Hold (wasHealthy >> not) state
         && (state.Waited < bounds.Deadline || Option.exists (isReportedAsStuck bounds) state.Release)
 
-    [ "EveryRingCounts", after Pass (fun last -> last.Kind <> Change || wasWell last)
+    [ "EveryRingCounts", after Pass (fun last -> last.Kind <> Change || wasHealthy last)
       "BadNeverReturns", (fun state -> not state.HasReturned)
-      "IdempotentRollback", (fun state -> state.Goals.Count <= 1)
-      "RollbackProceeds", goesBack
+      "IdempotentRollback", (fun state -> state.RollbackTargets.Count <= 1)
+      "RollbackProceeds", rollbackProceeds
       "CompletesOrIsStuck", completesOrIsStuck ]

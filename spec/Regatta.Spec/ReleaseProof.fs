@@ -48,7 +48,7 @@ type Outcome =
     | Aborted
 
 /// What the readers and the check really did. The controller never reads it.
-type Truth =
+type Actual =
     { IsEarly: bool
       Lived: Set<Reader>
       Died: Set<Reader>
@@ -66,12 +66,12 @@ type State =
       IsPollerAwaited: bool
       Tallies: Map<Cell, Counts>
       Reports: Map<Cell, Counts>
-      Heard: Set<int>
+      Reported: Set<int>
       Expected: Map<Cell, int>
       IsRejected: bool
       Fresh: Set<int> option
       Outcome: Outcome
-      Truth: Truth }
+      Actual: Actual }
 
 type Bounds = { Readers: Set<Reader>; HasCheck: bool; MaxLost: int; MaxCrashes: int; MaxRestarts: int }
 
@@ -114,7 +114,7 @@ let private cellOf fault reader =
       Group = if fault = LetsOneServiceOutvoteAnother then "pay" else keyOf reader }
 
 let private members fault cell up = up |> Map.filter (fun reader _ -> isCounted fault reader && cellOf fault reader = cell)
-let private sum group count cells = cells |> Map.fold (fun sum cell one -> if cell.Group = group then sum + count one else sum) 0
+let private sum group count cells = cells |> Map.fold (fun sum cell c -> if cell.Group = group then sum + count c else sum) 0
 let private connection isOriginal = { IsOriginal = isOriginal; HasBaked = false; Answer = Unanswered }
 
 let private empty =
@@ -136,12 +136,12 @@ let initial (bounds: Bounds) fault =
         IsPollerAwaited = bounds.Readers.Contains Poller
         Tallies = ofEachCell (fun cell -> { empty with Before = (members fault cell up).Count })
         Reports = ofEachCell (fun _ -> empty)
-        Heard = Set.empty
+        Reported = Set.empty
         Expected = ofEachCell (fun _ -> 0)
         IsRejected = false
         Fresh = None
         Outcome = Baking
-        Truth =
+        Actual =
           { IsEarly = true
             Lived = Set.empty
             Died = Set.empty
@@ -157,26 +157,26 @@ let private tally fault (state: State) reader change =
     if isCounted fault reader then state.Tallies.Change(cellOf fault reader, Option.map change) else state.Tallies
 
 let private crash fault (state: State) reader isGraceOver =
-    let own, truth = state.Up[reader], state.Truth
-    let isEarly = isCounted fault reader && reader <> Poller && not own.HasBaked
+    let conn, truth = state.Up[reader], state.Actual
+    let isEarly = isCounted fault reader && reader <> Poller && not conn.HasBaked
 
     let leave counts =
-        if own.HasBaked && fault = CountsSurvivorsThatHaveLeft then { counts with Survived = counts.Survived + 1 }
+        if conn.HasBaked && fault = CountsSurvivorsThatHaveLeft then { counts with Survived = counts.Survived + 1 }
         elif not (isEarly && isGraceOver) then counts
-        elif own.IsOriginal then { counts with Gone = counts.Gone + 1 }
+        elif conn.IsOriginal then { counts with Gone = counts.Gone + 1 }
         else { counts with Joined = counts.Joined - 1; GoneAgain = counts.GoneAgain + 1 }
 
     { state with
         Up = state.Up.Remove reader
         Tallies = tally fault state reader leave
-        Truth =
+        Actual =
             { truth with
                 Died = truth.Died.Add reader - truth.Lived
                 HasHarmed = truth.HasHarmed || isEarly
                 Crashes = truth.Crashes + 1 } }
 
 let private stepsOfReader (bounds: Bounds) fault (state: State) reader =
-    let truth = state.Truth
+    let truth = state.Actual
 
     [ match state.Up.TryFind reader with
       | None when reader = Poller && state.IsPollerAwaited ->
@@ -188,36 +188,36 @@ let private stepsOfReader (bounds: Bounds) fault (state: State) reader =
           { state with
               Up = state.Up.Add(reader, connection false)
               Tallies = tally fault state reader (fun counts -> { counts with Joined = counts.Joined + 1 }) }
-      | Some own ->
+      | Some conn ->
           if truth.Crashes < bounds.MaxCrashes then yield! List.map (crash fault state reader) [ true; false ]
 
-          if givesAnswers reader && own.Answer = Unanswered then
+          if givesAnswers reader && conn.Answer = Unanswered then
               { state with
-                  Up = state.Up.Add(reader, { own with Answer = Accepted })
-                  Truth = { truth with HaveAccepted = truth.HaveAccepted.Add reader } }
+                  Up = state.Up.Add(reader, { conn with Answer = Accepted })
+                  Actual = { truth with HaveAccepted = truth.HaveAccepted.Add reader } }
 
-          if reader = Answering && own.Answer = Unanswered then
+          if reader = Answering && conn.Answer = Unanswered then
               let rejection = if truth.IsEarly && truth.Rejection.IsNone then Some Timely else truth.Rejection
 
               { state with
-                  Up = state.Up.Add(reader, { own with Answer = Rejected })
+                  Up = state.Up.Add(reader, { conn with Answer = Rejected })
                   Tallies = tally fault state reader (fun counts -> { counts with HasRejection = true })
-                  Truth = { truth with HasHarmed = true; Rejection = rejection } }
+                  Actual = { truth with HasHarmed = true; Rejection = rejection } }
 
-          if own.Answer = Rejected && (state.IsRejected || fault = AcknowledgesARejectionFromMemory) then
-              { state with Truth = { truth with Rejection = Some Acknowledged } } ]
+          if conn.Answer = Rejected && (state.IsRejected || fault = AcknowledgesARejectionFromMemory) then
+              { state with Actual = { truth with Rejection = Some Acknowledged } } ]
 
 let private restart (bounds: Bounds) fault (state: State) site =
-    let own, truth = bounds.Readers |> Set.filter (fun reader -> siteOf reader = site), state.Truth
-    let isUnreported reader = state.Reports[cellOf fault reader].Awaited > 0 || not (state.Heard.Contains site)
-    let unreported = if fault = PromisesToCountUnreportedReaders then Set.empty else Set.filter isUnreported own
-    let losesRejection = own.Contains Answering && truth.Rejection = Some Timely && fault <> PromisesThatNoRejectionIsLost
+    let readers, truth = bounds.Readers |> Set.filter (fun reader -> siteOf reader = site), state.Actual
+    let isUnreported reader = state.Reports[cellOf fault reader].Awaited > 0 || not (state.Reported.Contains site)
+    let unreported = if fault = PromisesToCountUnreportedReaders then Set.empty else Set.filter isUnreported readers
+    let losesRejection = readers.Contains Answering && truth.Rejection = Some Timely && fault <> PromisesThatNoRejectionIsLost
 
     { state with
-        Up = Set.foldBack Map.remove own state.Up
-        IsPollerAwaited = state.IsPollerAwaited && not (own.Contains Poller)
+        Up = Set.foldBack Map.remove readers state.Up
+        IsPollerAwaited = state.IsPollerAwaited && not (readers.Contains Poller)
         Tallies = state.Tallies |> Map.map (fun cell counts -> if cell.Site = site then empty else counts)
-        Truth =
+        Actual =
             { truth with
                 Uncounted = truth.Uncounted + unreported
                 Restarts = truth.Restarts + 1
@@ -226,28 +226,28 @@ let private restart (bounds: Bounds) fault (state: State) site =
 let private countsOf fault (state: State) cell =
     let present = members fault cell state.Up
     let count matches = (Map.filter matches present).Count
-    let hasAgreed reader own = not (givesAnswers reader) || own.Answer = Accepted || fault = DoesNotWaitForAnswers
-    let hasSurvived reader own = hasAgreed reader own && (own.HasBaked || fault = CountsARestartedReaderAtOnce)
+    let hasAgreed reader conn = not (givesAnswers reader) || conn.Answer = Accepted || fault = DoesNotWaitForAnswers
+    let hasSurvived reader conn = hasAgreed reader conn && (conn.HasBaked || fault = CountsARestartedReaderAtOnce)
 
     { state.Tallies[cell] with
         Present = present.Count
         Survived = state.Tallies[cell].Survived + count hasSurvived
         Awaited = if state.IsPollerAwaited && cell = cellOf fault Poller then 1 else 0
-        Proving = count (fun reader own -> hasSurvived reader own && (reader <> Denied || fault = CountsAReaderThatMayNotReject)) }
+        Proving = count (fun reader conn -> hasSurvived reader conn && (reader <> Denied || fault = CountsAReaderThatMayNotReject)) }
 
 let private report fault (state: State) site =
     let latest = state.Reports |> Map.map (fun cell counts -> if cell.Site = site then countsOf fault state cell else counts)
 
-    let expected cell known =
+    let expected cell previous =
         match fault with
-        | KeepsOneMaximumForTheRing when sum cell.Group _.Before latest <= sum cell.Group id state.Expected -> known
+        | KeepsOneMaximumForTheRing when sum cell.Group _.Before latest <= sum cell.Group id state.Expected -> previous
         | KeepsOneMaximumForTheRing
         | ForgetsHowManyReadersThereWere -> latest[cell].Before
-        | _ -> max known latest[cell].Before
+        | _ -> max previous latest[cell].Before
 
     { state with
         Reports = latest
-        Heard = state.Heard.Add site
+        Reported = state.Reported.Add site
         Expected = Map.map expected state.Expected
         IsRejected = state.IsRejected || Seq.exists _.HasRejection latest.Values
         Fresh = Option.map (Set.add site) state.Fresh }
@@ -264,15 +264,15 @@ let private haveEnoughSurvived (bounds: Bounds) fault (state: State) cell =
     (all - sum cell.Group _.Survived state.Reports) * 100 <= bounds.MaxLost * all
 
 let private tick (bounds: Bounds) fault (state: State) isKnown check hasController =
-    let up, truth = set state.Up.Keys, state.Truth
-    let isWell = not bounds.HasCheck || check = Passes || (check = Silent && fault = TakesASilentCheckForAPass)
-    let continues = isKnown && (if hasController then isWell else fault = BakesWithoutAController)
+    let up, truth = set state.Up.Keys, state.Actual
+    let isHealthy = not bounds.HasCheck || check = Passes || (check = Silent && fault = TakesASilentCheckForAPass)
+    let continues = isKnown && (if hasController then isHealthy else fault = BakesWithoutAController)
 
     { state with
-        Up = state.Up |> Map.map (fun _ own -> { own with HasBaked = true })
+        Up = state.Up |> Map.map (fun _ conn -> { conn with HasBaked = true })
         Fresh = if continues then Some(defaultArg state.Fresh Set.empty) else None
         Outcome = if hasController && check = Fails then Aborted else Baking
-        Truth =
+        Actual =
             { truth with
                 IsEarly = false
                 Lived = truth.Lived + up
@@ -287,9 +287,9 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
         |> Map.exists (fun cell _ -> count state cell.Group * 100 > bounds.MaxLost * sum cell.Group id state.Expected)
 
     let fails = state.IsRejected || tooMany (if fault = AbortsForMissingReaders then missing else lost)
-    let isKnown = state.Heard = sites && not (tooMany missing)
+    let isKnown = state.Reported = sites && not (tooMany missing)
     let hasBaked = state.Fresh |> Option.exists (fun fresh -> fresh = sites || fault = PassesOnAnOldReport)
-    let hasProof = bounds.HasCheck || state.Reports |> Map.exists (fun _ one -> one.Proving > 0) || fault = PassesWithoutReaders
+    let hasProof = bounds.HasCheck || state.Reports |> Map.exists (fun _ c -> c.Proving > 0) || fault = PassesWithoutReaders
 
     seq {
         if state.Outcome = Baking then
@@ -300,20 +300,21 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
             yield! Seq.collect (stepsOfReader bounds fault state) bounds.Readers
             yield! Seq.map (report fault state) sites
-            if state.Truth.Restarts < bounds.MaxRestarts then yield! Seq.map (restart bounds fault state) sites
+            if state.Actual.Restarts < bounds.MaxRestarts then yield! Seq.map (restart bounds fault state) sites
 
             for check in (if bounds.HasCheck then [ Passes; Fails; Silent ] else [ Silent ]) do
                 yield! List.map (tick bounds fault state isKnown check) [ true; false ]
     }
 
 /// The promise: the invariants with their names in TLA+. Each says what must really have happened before an outcome.
-let rules (bounds: Bounds) : (string * (State -> bool)) list =
-    let before outcome (holds: Truth -> bool) state = state.Outcome <> outcome || holds state.Truth
+let invariants (bounds: Bounds) : (string * (State -> bool)) list =
+    let before outcome (holds: Actual -> bool) state = state.Outcome <> outcome || holds state.Actual
     let proves truth reader = isAffected reader && reader <> Denied && (not (givesAnswers reader) || truth.HaveAccepted.Contains reader)
-    let readersOfKeys = [ for _, own in bounds.Readers |> Seq.filter isAffected |> Seq.groupBy keyOf -> set own ]
+    let readersOfKeys = [ for _, readers in bounds.Readers |> Seq.filter isAffected |> Seq.groupBy keyOf -> set readers ]
 
-    let areEnoughLeft truth (own: Set<Reader>) =
-        Set.exists own.Contains truth.Uncounted || (Set.intersect own truth.Died).Count * 100 <= bounds.MaxLost * own.Count
+    let areEnoughLeft truth (readers: Set<Reader>) =
+        Set.exists readers.Contains truth.Uncounted
+        || (Set.intersect readers truth.Died).Count * 100 <= bounds.MaxLost * readers.Count
 
     [ "Proven", before Passed (fun truth -> truth.Check = Passes || Set.exists (proves truth) truth.Lived)
       "NotRejected", before Passed _.Rejection.IsNone

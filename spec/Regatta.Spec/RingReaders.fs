@@ -9,13 +9,13 @@ type State =
     { History: Version list list
       Site: Version list
       Inbox: Version list
-      HeardCompacted: int
-      HeardRetracted: Set<int>
+      AnnouncedCompacted: int
+      AnnouncedRetracted: Set<int>
       Cache: int * Set<int>
-      Shown: Set<int * Set<int>>
+      Served: Set<int * Set<int>>
       IsReplayed: bool }
 
-type Bounds = { MaxWrites: int; HasDisaster: bool; HasSite: bool; HasClient: bool }
+type Bounds = { MaxWrites: int; HasPromotion: bool; HasSite: bool; HasClient: bool }
 
 /// The injectable bugs.
 type Fault =
@@ -48,24 +48,24 @@ let initial (fault: Fault) =
     [ { History = [ [ first 0 ]; [ first 1 ] ]
         Site = [ first 0 ]
         Inbox = []
-        HeardCompacted = 0
-        HeardRetracted = Set.empty
+        AnnouncedCompacted = 0
+        AnnouncedRetracted = Set.empty
         Cache = listed (first 0)
-        Shown = set [ listed (first 0); listed (first 1) ]
+        Served = set [ listed (first 0); listed (first 1) ]
         IsReplayed = false } ]
 
 /// Write, Retract and Promote.
 let private lead (bounds: Bounds) fault (state: State) =
-    let become tables =
+    let setHistories tables =
         { state with
             History = tables
-            Shown = state.Shown + set (List.map (List.head >> listed) tables) }
+            Served = state.Served + set (List.map (List.head >> listed) tables) }
 
-    let extend r version = become (List.updateAt r (version :: state.History[r]) state.History)
-    let writes = state.Shown |> Seq.map snd |> Set.unionMany |> Set.count
+    let extend r version = setHistories (List.updateAt r (version :: state.History[r]) state.History)
+    let writes = state.Served |> Seq.map snd |> Set.unionMany |> Set.count
 
     let recovered r (kept: Version list) =
-        let time = fst state.Shown.MaximumElement + 2
+        let time = fst state.Served.MaximumElement + 2
         let revision = if fault = BreaksAtAnyRevision then time else roundUp fault r time
         { kept.Head with Revision = revision; Compacted = revision; Break = revision } :: kept
 
@@ -82,9 +82,9 @@ let private lead (bounds: Bounds) fault (state: State) =
                           Compacted = next.Revision
                           Retracted = set [ write ] }
 
-      if bounds.HasDisaster && state.History[0].Head.Break = 0 then
+      if bounds.HasPromotion && state.History[0].Head.Break = 0 then
           for a, b in List.allPairs (prefixes state.History[0]) (prefixes state.History[1]) do
-              become [ recovered 0 a; recovered 1 b ] ]
+              setHistories [ recovered 0 a; recovered 1 b ] ]
 
 /// Fetch, Hear and Apply.
 let private follow fault (state: State) =
@@ -92,11 +92,11 @@ let private follow fault (state: State) =
 
     let informed =
         { state with
-            HeardCompacted = source.Head.Compacted
-            HeardRetracted = source.Head.Retracted }
+            AnnouncedCompacted = source.Head.Compacted
+            AnnouncedRetracted = source.Head.Retracted }
 
     let takesBatches = List.contains state.Site (prefixes source) && fault <> InstallsAnOldSnapshot
-    let known = if fault = PromisesToRecallWhatWasSent then source.Head.Retracted else state.HeardRetracted
+    let known = if fault = PromisesToRecallWhatWasSent then source.Head.Retracted else state.AnnouncedRetracted
 
     [ for fetched in (if takesBatches then prefixes source else [ source ]) do
           if fetched.Head.Revision > state.Site.Head.Revision then { informed with Inbox = fetched }
@@ -104,7 +104,7 @@ let private follow fault (state: State) =
       if not state.Inbox.IsEmpty then
           informed
 
-          if state.Inbox.Head.Revision >= state.HeardCompacted || fault = EndsABatchAnywhere || fault = InstallsAnOldSnapshot then
+          if state.Inbox.Head.Revision >= state.AnnouncedCompacted || fault = EndsABatchAnywhere || fault = InstallsAnOldSnapshot then
               { state with
                   Site = state.Inbox
                   Inbox = []
@@ -142,7 +142,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     }
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list =
-    [ "NoRevisionReuse", (fun state -> (Set.map fst state.Shown).Count = state.Shown.Count)
-      "CacheConsistency", (fun state -> state.Shown.Contains state.Cache)
+let invariants: (string * (State -> bool)) list =
+    [ "NoRevisionReuse", (fun state -> (Set.map fst state.Served).Count = state.Served.Count)
+      "CacheConsistency", (fun state -> state.Served.Contains state.Cache)
       "NeverReplayed", (fun state -> not state.IsReplayed) ]

@@ -11,9 +11,9 @@ type SessionCall =
     }
 
 /// A violation of a session's guarantees.
-type Broken =
+type SessionViolation =
     /// The answer is not a complete state of the leader site's table.
-    | NotAPrefix of Contradiction
+    | NotAPrefix of Anomaly
     | WentBack of earlier: SessionCall * later: SessionCall
     | OwnWriteMissing of write: SessionCall * read: SessionCall
     /// The answer lacks a write that was acknowledged earlier than its staleness bound.
@@ -29,15 +29,15 @@ module Sessions =
 
     /// Compares with the answers received before the call started: the one with the greatest revision of the newest incarnation, and the
     /// greatest own write.
-    let private ordered calls =
+    let private checkOrder calls =
         let answered = calls |> List.filter isAnswered
         // A newer incarnation is greater than any revision of an earlier one.
-        let mark call = (call.Incarnation.Number <<< 40) + revision call
-        let seen = Observation.lastBefore mark _.Call.Ended answered
-        let own = Observation.lastBefore mark _.Call.Ended (List.filter isWrite answered)
+        let rank call = (call.Incarnation.Number <<< 40) + revision call
+        let lastSeen = Observation.lastBefore rank _.Call.Ended answered
+        let lastWrite = Observation.lastBefore rank _.Call.Ended (List.filter isWrite answered)
 
         [ for later in List.sortBy _.Call.Began answered do
-              match own later.Call.Began, seen later.Call.Began with
+              match lastWrite later.Call.Began, lastSeen later.Call.Began with
               | _, Some earlier when
                   later.Incarnation.History <> earlier.Incarnation.History || later.Incarnation.Number < earlier.Incarnation.Number
                   ->
@@ -49,7 +49,7 @@ module Sessions =
 
     /// Every write that was acknowledged before the call's start minus the bound must be in the answer. The answer was created after the
     /// start, and its bound counts from then.
-    let private bounded calls =
+    let private checkStaleness calls =
         let writes = calls |> List.filter (fun call -> isAnswered call && isWrite call)
 
         let bounds =
@@ -61,16 +61,16 @@ module Sessions =
 
         let before = Observation.lastBefore revision _.Call.Ended writes
 
-        [ for read, moment in bounds do
-              match before moment with
+        [ for read, time in bounds do
+              match before time with
               | Some write when revision write > revision read && write.Incarnation = read.Incarnation -> BoundTooLow(read, write.Call)
               | _ -> () ]
 
     /// Returns the first violation, or None. `first` and the records belong to one incarnation of the table; calls to other incarnations
     /// are only checked for their order. The calls must include all writes to that incarnation. A `LocalRead` is answered by the requested
     /// site; a `Read` is global.
-    let check (first: State) (records: (Revision * Effect list) list) (calls: SessionCall list) : Broken list =
+    let check (first: State) (records: (Revision * Effect list) list) (calls: SessionCall list) : SessionViolation list =
         let ofThisIncarnation = calls |> List.filter (fun call -> call.Incarnation = first.Incarnation)
-        let prefix = Witness.check first records (ofThisIncarnation |> List.map _.Call) |> List.map NotAPrefix
-        let sessions = calls |> List.groupBy _.Call.Client |> List.collect (snd >> ordered)
-        prefix @ sessions @ bounded ofThisIncarnation
+        let prefix = Serializability.check first records (ofThisIncarnation |> List.map _.Call) |> List.map NotAPrefix
+        let sessions = calls |> List.groupBy _.Call.Client |> List.collect (snd >> checkOrder)
+        prefix @ sessions @ checkStaleness ofThisIncarnation

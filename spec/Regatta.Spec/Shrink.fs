@@ -61,7 +61,7 @@ module Shrink =
         | Op.Put op -> putOp op |> Seq.map Op.Put
         | Op.Delete op -> deleteOp op |> Seq.map Op.Delete
 
-    let compare (compared: Compare) = range compared.Range |> Seq.map (fun smaller -> { compared with Range = smaller })
+    let compare (comparison: Compare) = range comparison.Range |> Seq.map (fun smaller -> { comparison with Range = smaller })
 
     let txn (txn: Txn) =
         seq {
@@ -90,7 +90,7 @@ module Shrink =
                 for smaller in rangeOp op -> Query.Range(smaller, filter)
             }
 
-    let private alone op =
+    let private toCommand op =
         match op with
         | Op.Put op -> Some(Command.Put op)
         | Op.Delete op -> Some(Command.Delete op)
@@ -105,6 +105,6 @@ module Shrink =
                 match command with
                 | Command.Txn txn ->
                     for branch in [ txn.Success; txn.Failure ] do
-                        yield List.insertManyAt index (List.choose alone branch) (List.removeAt index commands)
+                        yield List.insertManyAt index (List.choose toCommand branch) (List.removeAt index commands)
                 | _ -> ()
         }

@@ -19,17 +19,17 @@ type Node = { Applied: int; Data: Change list; Revision: int }
 type State =
     { History: Change list
       Forks: int
-      Pasts: Set<Change list>
+      OldHistories: Set<Change list>
       Oldest: int
       Entries: Entry list
       Nodes: Node list
       Puller: int
       Stream: int
       Inbox: (int * Change list) option
-      Mine: int
+      PendingIndex: int
       Staged: Change list
-      Ordered: int
-      Orders: int
+      AdoptAt: int
+      Adoptions: int
       Moves: int }
 
 type Bounds =
@@ -37,7 +37,7 @@ type Bounds =
       MaxRevision: int
       MaxForks: int
       MaxEntries: int
-      MaxOrders: int
+      MaxAdoptions: int
       MaxMoves: int }
 
 /// The injectable bugs.
@@ -57,17 +57,17 @@ let initial (bounds: Bounds) =
     [ for puller in 1 .. bounds.Members ->
           { History = []
             Forks = 0
-            Pasts = Set.empty
+            OldHistories = Set.empty
             Oldest = 1
             Entries = []
             Nodes = List.replicate bounds.Members { Applied = 0; Data = []; Revision = 0 }
             Puller = puller
             Stream = 0
             Inbox = None
-            Mine = 0
+            PendingIndex = 0
             Staged = []
-            Ordered = 0
-            Orders = 0
+            AdoptAt = 0
+            Adoptions = 0
             Moves = 0 } ]
 
 let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
@@ -77,18 +77,18 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     let hasSameChain =
         prefix pulling.Revision pulling.Data = prefix pulling.Revision state.History || fault = IgnoresTheChainHash
 
-    let isIdle = state.Stream = 0 && state.Inbox.IsNone && state.Mine = 0
+    let isIdle = state.Stream = 0 && state.Inbox.IsNone && state.PendingIndex = 0
     let hasRoom = state.Entries.Length < bounds.MaxEntries
 
-    let putBack length =
+    let restore length =
         { state with
             Forks = state.Forks + 1
-            Pasts = state.Pasts.Add state.History
+            OldHistories = state.OldHistories.Add state.History
             History = prefix length state.History
             Oldest = min state.Oldest (length + 1)
             Stream = 0 }
 
-    let bring upTo =
+    let receiveBatch upTo =
         { state with
             Inbox = Some(state.Stream, state.History |> List.skip (state.Stream - 1) |> List.truncate (upTo - state.Stream + 1))
             Stream = upTo + 1 }
@@ -99,8 +99,8 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
             Puller = id
             Stream = 0
             Inbox = None
-            Mine = 0
-            Ordered = 0 }
+            PendingIndex = 0
+            AdoptAt = 0 }
 
     let apply id =
         let node = state.Nodes[id - 1]
@@ -119,28 +119,28 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
         let nodes = List.updateAt (id - 1) { applied with Applied = node.Applied + 1 } state.Nodes
 
-        if id <> state.Puller || state.Mine <> node.Applied + 1 then { state with Nodes = nodes }
-        elif fits || fault = ContinuesAfterASkippedBatch then { state with Nodes = nodes; Mine = 0 }
-        else { state with Nodes = nodes; Mine = 0; Stream = 0; Inbox = None }
+        if id <> state.Puller || state.PendingIndex <> node.Applied + 1 then { state with Nodes = nodes }
+        elif fits || fault = ContinuesAfterASkippedBatch then { state with Nodes = nodes; PendingIndex = 0 }
+        else { state with Nodes = nodes; PendingIndex = 0; Stream = 0; Inbox = None }
 
     seq {
         if state.History.Length < bounds.MaxRevision then { state with History = state.History @ [ state.Forks ] }
         if state.Oldest <= state.History.Length then { state with Oldest = state.Oldest + 1 }
 
-        if isIdle && hasChain && hasSameChain then { state with Stream = pulling.Revision + 1; Ordered = 0 }
+        if isIdle && hasChain && hasSameChain then { state with Stream = pulling.Revision + 1; AdoptAt = 0 }
         if state.Stream > 0 then { state with Stream = 0 }
-        if state.Mine > 0 then { state with Stream = 0; Inbox = None; Mine = 0 }
+        if state.PendingIndex > 0 then { state with Stream = 0; Inbox = None; PendingIndex = 0 }
 
         match state.Inbox with
-        | Some(from, changes) when hasRoom && (state.Mine = 0 || fault = DoesNotWaitForItsBatch) ->
+        | Some(from, changes) when hasRoom && (state.PendingIndex = 0 || fault = DoesNotWaitForItsBatch) ->
             { state with
                 Entries = state.Entries @ [ { Kind = Changes; From = from; Changes = changes } ]
                 Inbox = None
-                Mine = state.Entries.Length + 1 }
+                PendingIndex = state.Entries.Length + 1 }
         | _ -> ()
 
         let isLost = pulling.Revision + 1 < state.Oldest
-        let isOrdered = state.Ordered > 0 && state.Ordered = pulling.Revision
+        let isOrdered = state.AdoptAt > 0 && state.AdoptAt = pulling.Revision
 
         if isIdle && state.Staged.IsEmpty && state.History.Length > pulling.Revision && (isLost || isOrdered) then
             { state with Staged = state.History }
@@ -148,16 +148,18 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
         if isIdle && not state.Staged.IsEmpty && hasRoom then
             { state with
                 Entries = state.Entries @ [ { Kind = Whole; From = state.Staged.Length; Changes = state.Staged } ]
-                Mine = state.Entries.Length + 1
+                PendingIndex = state.Entries.Length + 1
                 Staged = []
-                Ordered = 0 }
+                AdoptAt = 0 }
 
-        if state.Orders < bounds.MaxOrders && state.Stream = 0 && pulling.Revision > 0 && hasChain && not hasSameChain then
-            { state with Orders = state.Orders + 1; Ordered = pulling.Revision }
+        if state.Adoptions < bounds.MaxAdoptions && state.Stream = 0 && pulling.Revision > 0 && hasChain && not hasSameChain then
+            { state with Adoptions = state.Adoptions + 1; AdoptAt = pulling.Revision }
 
         for length in 0 .. state.History.Length do
-            if state.Forks < bounds.MaxForks && length < state.History.Length then putBack length
-            if state.Stream > 0 && state.Inbox.IsNone && state.Stream >= state.Oldest && length >= state.Stream then bring length
+            if state.Forks < bounds.MaxForks && length < state.History.Length then restore length
+
+            if state.Stream > 0 && state.Inbox.IsNone && state.Stream >= state.Oldest && length >= state.Stream then
+                receiveBatch length
 
         for id in 1 .. bounds.Members do
             if id <> state.Puller && state.Moves < bounds.MaxMoves then movePuller id
@@ -165,31 +167,32 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     }
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list =
+let invariants: (string * (State -> bool)) list =
     let prefixes state =
-        let wholes = state.Pasts.Add state.History
+        let histories = state.OldHistories.Add state.History
 
-        state.Nodes |> List.forall (fun node -> node.Data.Length = node.Revision && wholes |> Set.exists (isPrefix node.Data))
+        state.Nodes
+        |> List.forall (fun node -> node.Data.Length = node.Revision && histories |> Set.exists (isPrefix node.Data))
 
-    let sameEverywhere state =
+    let replicasAgree state =
         List.allPairs state.Nodes state.Nodes
         |> List.forall (fun (a, b) -> a.Applied <> b.Applied || (a.Data = b.Data && a.Revision = b.Revision))
 
-    [ "Prefix_G0", prefixes; "ReplicasAgree", sameEverywhere ]
+    [ "Prefix_G0", prefixes; "ReplicasAgree", replicasAgree ]
 
 /// States are equal if their texts are equal.
 let key (state: State) =
     let text = StringBuilder()
     let number (value: int) = text.Append(char (value + 1)) |> ignore
 
-    let changes (some: Change list) =
-        number some.Length
-        List.iter number some
+    let changes (items: Change list) =
+        number items.Length
+        List.iter number items
 
     changes state.History
     number state.Forks
-    number state.Pasts.Count
-    Set.iter changes state.Pasts
+    number state.OldHistories.Count
+    Set.iter changes state.OldHistories
     number state.Oldest
     number state.Entries.Length
 
@@ -207,12 +210,12 @@ let key (state: State) =
     number state.Stream
 
     match state.Inbox with
-    | Some(from, some) ->
+    | Some(from, items) ->
         number from
-        changes some
+        changes items
     | None -> number 0
 
-    number state.Mine
+    number state.PendingIndex
     changes state.Staged
-    List.iter number [ state.Ordered; state.Orders; state.Moves ]
+    List.iter number [ state.AdoptAt; state.Adoptions; state.Moves ]
     text.ToString()

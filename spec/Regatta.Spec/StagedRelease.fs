@@ -35,7 +35,7 @@ type Bounds =
       MaxReleases: int
       MaxHotfixes: int
       HasRollback: bool
-      HasDisaster: bool }
+      HasPromotion: bool }
 
 /// The injectable bugs.
 type Fault =
@@ -138,7 +138,7 @@ let private release fault (state: State) r (decision: Decision) =
           let hasSameBreak = decision.Breaks = state.Breaks || fault = SendsAcrossABreak
 
           if isAccepted && isNewer && hasSameBreak && not (agrees seen decision r) then
-              let wanted =
+              let targetKeys =
                   match fault with
                   | ReleasesTheLiveDraft -> set [ decision.Target[r]; unreleased ]
                   | HotfixesTheNewestRelease when decision.Hotfix > seen.Hotfix -> set [ decision.Release ]
@@ -146,7 +146,7 @@ let private release fault (state: State) r (decision: Decision) =
 
               let ring =
                   { Mark = decision.Mark
-                    Keys = now.Keys - (seen.Keys - wanted) + (wanted - seen.Keys)
+                    Keys = now.Keys - (seen.Keys - targetKeys) + (targetKeys - seen.Keys)
                     Release = decision.Target[r]
                     Aborted = decision.Aborted
                     Hotfix = decision.Hotfix }
@@ -209,7 +209,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
         else
             decide (recover fault state)
 
-        if bounds.HasDisaster && state.Breaks = 0 then yield! promote fault state
+        if bounds.HasPromotion && state.Breaks = 0 then yield! promote fault state
 
         for position, decision in List.indexed state.Decisions do
             if position = state.Draft || (fault = DecidesWithoutComparing && position + 1 = state.Draft) then
@@ -220,7 +220,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     }
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list =
+let invariants: (string * (State -> bool)) list =
     let ofEachRing name (holds: State -> int -> Ring -> bool) =
         name, (fun state -> List.indexed state.Rings |> List.forall (fun (r, states) -> holds state r states.Head))
 

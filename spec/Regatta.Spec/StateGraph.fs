@@ -20,7 +20,7 @@ module StateGraph =
 
         let after key = keys |> List.tryFind (fun other -> other > key) |> Option.defaultValue keys.Head
         let txn compares success failure = Command.Txn { Compares = compares; Success = success; Failure = failure }
-        let everything projection limit = Op.Range { Range = KeyRange.all; Limit = limit; Projection = projection }
+        let readAll projection limit = Op.Range { Range = KeyRange.all; Limit = limit; Projection = projection }
 
         [| for key in keys do
                for value in values do
@@ -40,16 +40,16 @@ module StateGraph =
            for key in keys do
                let other = after key
                // Each operation sees the earlier ones.
-               txn [] [ put key values.Head true; put key (List.last values) true; everything Projection.Full 0L ] []
-               txn [] [ put key values.Head false; delete (KeyRange.single key) true true; everything Projection.KeysOnly 1L ] []
-               txn [] [ delete KeyRange.all false true; put key values.Head true; everything Projection.CountOnly 0L ] []
+               txn [] [ put key values.Head true; put key (List.last values) true; readAll Projection.Full 0L ] []
+               txn [] [ put key values.Head false; delete (KeyRange.single key) true true; readAll Projection.KeysOnly 1L ] []
+               txn [] [ delete KeyRange.all false true; put key values.Head true; readAll Projection.CountOnly 0L ] []
 
                for range in [ KeyRange.single key; KeyRange.between keys.Head (after key) ] do
                    for relation in relations do
                        for operand in operands do
                            txn
                                [ { Range = range; Relation = relation; Operand = operand } ]
-                               [ put other (List.last values) true; everything Projection.Full 1L ]
+                               [ put other (List.last values) true; readAll Projection.Full 1L ]
                                [ delete (KeyRange.single other) true false; put key values.Head false ] |]
 
     /// All kinds of queries.
@@ -73,47 +73,47 @@ module StateGraph =
 
         let triedIn shape =
             match tried.TryGetValue shape with
-            | true, known -> known
+            | true, flags -> flags
             | _ ->
                 let fresh = Array.create commands.Length false
                 tried.Add(shape, fresh)
                 fresh
 
         /// The shortest path from a state to one with an untried command.
-        let wayFrom state =
+        let pathFrom state =
             let seen = HashSet [ shape state ]
-            let waiting = Queue [ state, [] ]
+            let queue = Queue [ state, [] ]
             let mutable found = None
 
-            while found.IsNone && waiting.Count > 0 do
-                let here, way = waiting.Dequeue()
+            while found.IsNone && queue.Count > 0 do
+                let current, path = queue.Dequeue()
 
-                if Array.contains false (triedIn (shape here)) then
-                    found <- Some(List.rev way)
+                if Array.contains false (triedIn (shape current)) then
+                    found <- Some(List.rev path)
                 else
                     for command in commands do
-                        let there, _ = Table.apply here command
-                        if seen.Add(shape there) then waiting.Enqueue(there, command :: way)
+                        let next, _ = Table.apply current command
+                        if seen.Add(shape next) then queue.Enqueue(next, command :: path)
 
             found
 
-        let taken = List()
+        let steps = List()
 
         let take state command =
-            taken.Add(command, shape state)
+            steps.Add(command, shape state)
             Table.apply state command |> fst
 
         let rec follow state =
-            let here = triedIn (shape state)
+            let flags = triedIn (shape state)
 
-            match Array.tryFindIndex not here with
+            match Array.tryFindIndex not flags with
             | Some index ->
-                here[index] <- true
+                flags[index] <- true
                 follow (take state commands[index])
             | None ->
-                match wayFrom state with
-                | Some way -> follow (List.fold take state way)
+                match pathFrom state with
+                | Some path -> follow (List.fold take state path)
                 | None -> ()
 
         follow (Table.create Generate.incarnation)
-        List.ofSeq taken
+        List.ofSeq steps

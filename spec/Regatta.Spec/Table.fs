@@ -23,7 +23,7 @@ module Table =
         create { state.Incarnation with Number = number }
 
     /// The state during one command: its operations see and change this, all at one revision.
-    type private Work =
+    type private TxnState =
         {
             At: Revision
             Entries: Map<Key, Entry>
@@ -31,50 +31,50 @@ module Table =
             Effects: Effect list
         }
 
-    let private put (op: PutOp) work =
-        let previous = Map.tryFind op.Key work.Entries
+    let private put (op: PutOp) tx =
+        let previous = Map.tryFind op.Key tx.Entries
 
         let entry =
             match previous with
-            | Some old -> { old with Value = op.Value; ModRevision = work.At; Version = old.Version + 1L }
-            | None -> { Value = op.Value; CreateRevision = work.At; ModRevision = work.At; Version = 1L }
+            | Some old -> { old with Value = op.Value; ModRevision = tx.At; Version = old.Version + 1L }
+            | None -> { Value = op.Value; CreateRevision = tx.At; ModRevision = tx.At; Version = 1L }
 
         let prevKv = if op.PrevKv then previous |> Option.map (fun old -> { Key = op.Key; Entry = old }) else None
 
         Response.Put prevKv,
-        { work with
-            Entries = Map.add op.Key entry work.Entries
-            Effects = Effect.Put(op.Key, entry) :: work.Effects }
+        { tx with
+            Entries = Map.add op.Key entry tx.Entries
+            Effects = Effect.Put(op.Key, entry) :: tx.Effects }
 
-    let private delete (op: DeleteOp) work =
-        let found = Reading.select op.Range work.Entries
-        let removed = found |> List.map _.Key
-        let deleted = if op.Count || op.PrevKv then int64 found.Length else 0L
+    let private delete (op: DeleteOp) tx =
+        let kvs = Reading.select op.Range tx.Entries
+        let removed = kvs |> List.map _.Key
+        let deleted = if op.Count || op.PrevKv then int64 kvs.Length else 0L
 
-        Response.Delete(deleted, (if op.PrevKv then found else [])),
-        { work with
-            Entries = List.foldBack Map.remove removed work.Entries
-            Effects = if removed.IsEmpty then work.Effects else Effect.Delete(op.Range, removed) :: work.Effects }
+        Response.Delete(deleted, (if op.PrevKv then kvs else [])),
+        { tx with
+            Entries = List.foldBack Map.remove removed tx.Entries
+            Effects = if removed.IsEmpty then tx.Effects else Effect.Delete(op.Range, removed) :: tx.Effects }
 
-    let private perform op work =
+    let private perform op tx =
         match op with
-        | Op.Range range -> Response.Range(Reading.range range RevisionFilter.None work.Entries), work
-        | Op.Put op -> put op work
-        | Op.Delete op -> delete op work
+        | Op.Range range -> Response.Range(Reading.range range RevisionFilter.None tx.Entries), tx
+        | Op.Put op -> put op tx
+        | Op.Delete op -> delete op tx
 
     /// Evaluates all compares on the previous state, then executes the operations of one branch in order; each sees the earlier ones.
-    let private transact (txn: Txn) work =
-        let succeeded = txn.Compares |> List.forall (fun compared -> Reading.holds compared work.Entries)
-        let step work op = let response, work = perform op work in response, work
-        let responses, work = List.mapFold step work (if succeeded then txn.Success else txn.Failure)
-        Response.Txn(succeeded, responses), work
+    let private transact (txn: Txn) tx =
+        let succeeded = txn.Compares |> List.forall (fun comparison -> Reading.holds comparison tx.Entries)
+        let step tx op = let response, tx = perform op tx in response, tx
+        let responses, tx = List.mapFold step tx (if succeeded then txn.Success else txn.Failure)
+        Response.Txn(succeeded, responses), tx
 
-    let private execute command work =
+    let private execute command tx =
         match command with
-        | Command.Put op -> put op work
-        | Command.Delete op -> delete op work
-        | Command.Txn txn -> transact txn work
-        | Command.Dummy -> Response.Dummy, work
+        | Command.Put op -> put op tx
+        | Command.Delete op -> delete op tx
+        | Command.Txn txn -> transact txn tx
+        | Command.Dummy -> Response.Dummy, tx
 
     let private start revision (state: State) = { At = revision; Entries = state.Entries; Effects = [] }
 
@@ -83,12 +83,12 @@ module Table =
     let apply (state: State) command : State * Reply =
         if Command.mutates command then
             let revision = state.Revision + 1L
-            let response, work = execute command (start revision state)
+            let response, tx = execute command (start revision state)
 
             { state with
                 Revision = revision
-                Entries = work.Entries
-                Changelog = Changelog.add revision (List.rev work.Effects) state.Changelog },
+                Entries = tx.Entries
+                Changelog = Changelog.add revision (List.rev tx.Effects) state.Changelog },
             { Revision = revision; Response = response }
         else
             let response, _ = execute command (start state.Revision state)
@@ -116,4 +116,4 @@ module Table =
     let content (state: State) : KeyValue list = [ for key, entry in Map.toSeq state.Entries -> { Key = key; Entry = entry } ]
 
     /// Compacts the changelog below a revision. Each node does this independently; it does not affect the data.
-    let trim oldest state = { state with Changelog = Changelog.trim oldest state.Changelog }
+    let compact oldest state = { state with Changelog = Changelog.compact oldest state.Changelog }

@@ -22,21 +22,21 @@ type Node =
         Votes: Set<int>
         Commit: int
         /// By member, starting at 0.
-        Acked: int list
-        Sure: int
-        Asked: int
+        MatchIndex: int list
+        VerifiedIndex: int
+        MinRecoveryTerm: int
     }
 
 /// Nodes and terms start at 1; lists start at 0.
 type State =
     { Nodes: Node list
-      Led: Entry list list
-      Told: int list
-      Winners: Set<int> list
-      Kept: Entry list
+      LeaderLog: Entry list list
+      LeaderCommit: int list
+      LeadersOf: Set<int> list
+      Acknowledged: Entry list
       Wipes: int }
 
-type Bounds = { Members: int; MaxTerm: int; MaxLog: int; MaxWipes: int; First: int }
+type Bounds = { Members: int; MaxTerm: int; MaxLog: int; MaxWipes: int; FirstLeader: int }
 
 /// The injectable bugs.
 type Fault =
@@ -56,7 +56,7 @@ let private nobody = 0
 let private lastTerm (log: Entry list) = if log.IsEmpty then 0 else (List.last log).Term
 let private prefix length (log: Entry list) = List.truncate length log
 let private isPrefix (a: Entry list) (b: Entry list) = a.Length <= b.Length && prefix a.Length b = a
-let private isMajority (some: Set<int>) all = 2 * some.Count > all
+let private isMajority (voters: Set<int>) all = 2 * voters.Count > all
 let private at index (log: Entry list) = log[index - 1]
 
 /// The length of the common prefix of two logs.
@@ -65,24 +65,24 @@ let private agree a b length = common a b >= length
 let private durable (node: Node) = common node.Log node.Disk
 
 let initial (bounds: Bounds) =
-    let leads id = id = bounds.First
+    let leads id = id = bounds.FirstLeader
 
     { Nodes =
         [ for id in 1 .. bounds.Members ->
-              { Term = (if bounds.First = 0 then 0 else 1)
-                Vote = bounds.First
+              { Term = (if bounds.FirstLeader = 0 then 0 else 1)
+                Vote = bounds.FirstLeader
                 Log = []
                 Disk = []
                 Role = (if leads id then Leader else Follower)
                 Votes = Set.empty
                 Commit = 0
-                Acked = List.replicate bounds.Members 0
-                Sure = 0
-                Asked = 0 } ]
-      Led = List.replicate bounds.MaxTerm []
-      Told = List.replicate bounds.MaxTerm 0
-      Winners = [ for term in 1 .. bounds.MaxTerm -> if term = 1 then Set.remove 0 (Set.singleton bounds.First) else Set.empty ]
-      Kept = []
+                MatchIndex = List.replicate bounds.Members 0
+                VerifiedIndex = 0
+                MinRecoveryTerm = 0 } ]
+      LeaderLog = List.replicate bounds.MaxTerm []
+      LeaderCommit = List.replicate bounds.MaxTerm 0
+      LeadersOf = [ for term in 1 .. bounds.MaxTerm -> if term = 1 then Set.remove 0 (Set.singleton bounds.FirstLeader) else Set.empty ]
+      Acknowledged = []
       Wipes = 0 }
 
 let private put index value list = List.updateAt (index - 1) value list
@@ -94,11 +94,11 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     let noAcks = List.replicate bounds.Members 0
     let isEmpty id = (node id).Role = Empty
     let isLeader id = (node id).Role = Leader
-    let follow term (n: Node) = { n with Term = term; Role = Follower; Votes = Set.empty; Acked = noAcks }
+    let becomeFollower term (n: Node) = { n with Term = term; Role = Follower; Votes = Set.empty; MatchIndex = noAcks }
     let present = List.filter (isEmpty >> not) ids
     let leaders = List.filter isLeader ids
 
-    let stand id =
+    let campaign id =
         let n = node id
 
         [ if n.Role <> Leader && n.Term < bounds.MaxTerm then
@@ -109,67 +109,71 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
                       Vote = id
                       Role = Candidate
                       Votes = Set.singleton id
-                      Sure = 0 } ]
+                      VerifiedIndex = 0 } ]
 
     let vote candidate voter =
         let c, v = node candidate, node voter
-        let isAsNew = lastTerm c.Log > lastTerm v.Log || (lastTerm c.Log = lastTerm v.Log && c.Log.Length >= v.Log.Length)
-        let isFree = v.Term < c.Term || (v.Term = c.Term && (v.Vote = nobody || v.Vote = candidate) && v.Role = Follower)
+        let isUpToDate = lastTerm c.Log > lastTerm v.Log || (lastTerm c.Log = lastTerm v.Log && c.Log.Length >= v.Log.Length)
+        let canVote = v.Term < c.Term || (v.Term = c.Term && (v.Vote = nobody || v.Vote = candidate) && v.Role = Follower)
 
-        [ if candidate <> voter && c.Role = Candidate && isAsNew && isFree && not (c.Votes.Contains voter) then
-              let voted = { follow c.Term v with Vote = candidate; Sure = (if v.Term = c.Term then v.Sure else 0) }
+        [ if candidate <> voter && c.Role = Candidate && isUpToDate && canVote && not (c.Votes.Contains voter) then
+              let voted =
+                  { becomeFollower c.Term v with
+                      Vote = candidate
+                      VerifiedIndex = (if v.Term = c.Term then v.VerifiedIndex else 0) }
+
               let counted = { c with Votes = c.Votes.Add voter }
               { state with Nodes = state.Nodes |> put voter voted |> put candidate counted } ]
 
-    let hearTerm id other =
+    let updateTerm id other =
         let n, m = node id, node other
-        [ if n.Term < m.Term then set id { follow m.Term n with Vote = nobody; Sure = 0 } ]
+        [ if n.Term < m.Term then set id { becomeFollower m.Term n with Vote = nobody; VerifiedIndex = 0 } ]
 
-    let win id =
+    let becomeLeader id =
         let n = node id
 
         [ if n.Role = Candidate && isMajority n.Votes bounds.Members then
               { set id { n with Role = Leader; Votes = Set.empty } with
-                  Winners = put n.Term (state.Winners[n.Term - 1].Add id) state.Winners
-                  Led = put n.Term n.Log state.Led } ]
+                  LeadersOf = put n.Term (state.LeadersOf[n.Term - 1].Add id) state.LeadersOf
+                  LeaderLog = put n.Term n.Log state.LeaderLog } ]
 
     let propose id =
         let n = node id
 
         [ if n.Log.Length < bounds.MaxLog then
               let log = n.Log @ [ { Term = n.Term; By = id } ]
-              let isAlone = state.Winners[n.Term - 1] = Set.singleton id
+              let isAlone = state.LeadersOf[n.Term - 1] = Set.singleton id
 
               { set id { n with Log = log } with
-                  Led = (if isAlone then put n.Term log state.Led else state.Led) } ]
+                  LeaderLog = (if isAlone then put n.Term log state.LeaderLog else state.LeaderLog) } ]
 
-    let lingerOn id other =
+    let skipStepDown id other =
         let n, m = node id, node other
 
         [ if fault = ProposesInAnothersTerm && n.Role = Leader && n.Term < m.Term then
               set id { n with Term = m.Term; Vote = nobody } ]
 
     let receive id term =
-        let n, theirs = node id, state.Led[term - 1]
+        let n, leaderLog = node id, state.LeaderLog[term - 1]
 
-        [ if term >= n.Term && not (state.Winners[term - 1].Contains id) then
-              for from in 0 .. min theirs.Length n.Log.Length do
-                  if from = 0 || (at from n.Log).Term = (at from theirs).Term then
-                      for upTo in from .. theirs.Length do
+        [ if term >= n.Term && not (state.LeadersOf[term - 1].Contains id) then
+              for from in 0 .. min leaderLog.Length n.Log.Length do
+                  if from = 0 || (at from n.Log).Term = (at from leaderLog).Term then
+                      for upTo in from .. leaderLog.Length do
                           let differs =
-                              List.exists (fun i -> i <= n.Log.Length && (at i n.Log).Term <> (at i theirs).Term) [ from + 1 .. upTo ]
+                              List.exists (fun i -> i <= n.Log.Length && (at i n.Log).Term <> (at i leaderLog).Term) [ from + 1 .. upTo ]
 
                           let last = if differs || fault = TruncatesWhereTermsMatch then upTo else max upTo n.Log.Length
-                          let log = [ for i in 1..last -> if i > from && i <= upTo then at i theirs else at i n.Log ]
-                          let isOfTerm = n.Term = term
+                          let log = [ for i in 1..last -> if i > from && i <= upTo then at i leaderLog else at i n.Log ]
+                          let isSameTerm = n.Term = term
 
                           set
                               id
-                              { follow term n with
-                                  Vote = (if isOfTerm then n.Vote else nobody)
+                              { becomeFollower term n with
+                                  Vote = (if isSameTerm then n.Vote else nobody)
                                   Log = log
-                                  Sure = (if isOfTerm then max n.Sure upTo else upTo)
-                                  Commit = max n.Commit (min state.Told[term - 1] upTo) } ]
+                                  VerifiedIndex = (if isSameTerm then max n.VerifiedIndex upTo else upTo)
+                                  Commit = max n.Commit (min state.LeaderCommit[term - 1] upTo) } ]
 
     let sync id =
         let n = node id
@@ -177,16 +181,16 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
     let acknowledge id leader =
         let n, l = node id, node leader
-        let upTo = if fault = AcknowledgesBeforeTheSync then n.Sure else min n.Sure (durable n)
+        let upTo = if fault = AcknowledgesBeforeTheSync then n.VerifiedIndex else min n.VerifiedIndex (durable n)
 
-        [ if id <> leader && n.Role = Follower && n.Term = l.Term && upTo > l.Acked[id - 1] then
-              set leader { l with Acked = put id upTo l.Acked } ]
+        [ if id <> leader && n.Role = Follower && n.Term = l.Term && upTo > l.MatchIndex[id - 1] then
+              set leader { l with MatchIndex = put id upTo l.MatchIndex } ]
 
     let commit leader index =
         let l = node leader
 
         let holds id =
-            if id <> leader then l.Acked[id - 1]
+            if id <> leader then l.MatchIndex[id - 1]
             elif fault = CountsItsOwnLogBeforeTheSync then l.Log.Length
             else durable l
 
@@ -195,7 +199,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
         // The match index of a majority, including the leader.
         let isMedian count = 2 * min (if List.contains leader holders then count else count - 1) holders.Length > count
 
-        let isHeld =
+        let hasQuorum =
             if fault = CommitsByTheMedianOfReplies then
                 ids |> List.exists (fun count -> 2 * count > bounds.Members && isMedian count)
             else
@@ -203,10 +207,10 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
         let isOfThisTerm = (at index l.Log).Term = l.Term || fault = CommitsAnEntryOfAnOlderTerm
 
-        [ if isOfThisTerm && isHeld then
+        [ if isOfThisTerm && hasQuorum then
               { set leader { l with Commit = index } with
-                  Told = put l.Term (max state.Told[l.Term - 1] index) state.Told
-                  Kept = (if index > state.Kept.Length then prefix index l.Log else state.Kept) } ]
+                  LeaderCommit = put l.Term (max state.LeaderCommit[l.Term - 1] index) state.LeaderCommit
+                  Acknowledged = (if index > state.Acknowledged.Length then prefix index l.Log else state.Acknowledged) } ]
 
     let install id leader =
         let n, l = node id, node leader
@@ -214,17 +218,17 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
         [ if id <> leader && n.Role <> Empty && l.Term >= n.Term && index > n.Commit then
               let continues = index <= n.Log.Length && (at index n.Log).Term = (at index l.Log).Term
-              let stays = (continues || fault = KeepsAStaleTailUnderASnapshot) && index <= n.Log.Length
-              let log = prefix index l.Log @ (if stays then List.skip index n.Log else [])
-              let isOfTerm = n.Term = l.Term
+              let keepsTail = (continues || fault = KeepsAStaleTailUnderASnapshot) && index <= n.Log.Length
+              let log = prefix index l.Log @ (if keepsTail then List.skip index n.Log else [])
+              let isSameTerm = n.Term = l.Term
 
               set
                   id
-                  { follow l.Term n with
-                      Vote = (if isOfTerm then n.Vote else nobody)
+                  { becomeFollower l.Term n with
+                      Vote = (if isSameTerm then n.Vote else nobody)
                       Log = log
                       Disk = log
-                      Sure = (if isOfTerm then max n.Sure index else index)
+                      VerifiedIndex = (if isSameTerm then max n.VerifiedIndex index else index)
                       Commit = index } ]
 
     let crash id =
@@ -232,11 +236,11 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
         set
             id
-            { follow n.Term n with
+            { becomeFollower n.Term n with
                 Log = n.Disk
                 Vote = (if fault = ForgetsItsVote then nobody else n.Vote)
                 Commit = 0
-                Sure = 0 }
+                VerifiedIndex = 0 }
 
     let wipe id =
         [ if state.Wipes < bounds.MaxWipes then
@@ -248,26 +252,29 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
                     Role = (if fault = VotesWithoutItsDisk then Follower else Empty)
                     Votes = Set.empty
                     Commit = 0
-                    Acked = noAcks
-                    Sure = 0
-                    Asked = 0 }
+                    MatchIndex = noAcks
+                    VerifiedIndex = 0
+                    MinRecoveryTerm = 0 }
 
               { set id lost with Wipes = state.Wipes + 1 } ]
 
-    let askTerms id =
+    let queryTerms id =
         let n = node id
         let known = List.except [ id ] present
 
-        [ if n.Asked = 0 && isMajority (Set.ofList known) (bounds.Members - 1) then
-              set id { n with Asked = 1 + (known |> List.map (fun other -> (node other).Term) |> List.max) } ]
+        [ if n.MinRecoveryTerm = 0 && isMajority (Set.ofList known) (bounds.Members - 1) then
+              set
+                  id
+                  { n with
+                      MinRecoveryTerm = 1 + (known |> List.map (fun other -> (node other).Term) |> List.max) } ]
 
-    let comeBack id leader =
+    let rejoin id leader =
         let n, l = node id, node leader
         let followers = present |> List.filter (fun other -> other <> id && (node other).Term = l.Term) |> Set.ofList
 
         [ if
-              n.Asked > 0
-              && l.Term + 1 >= n.Asked
+              n.MinRecoveryTerm > 0
+              && l.Term + 1 >= n.MinRecoveryTerm
               && isMajority followers bounds.Members
               && l.Commit > 0
               && (at l.Commit l.Log).Term = l.Term
@@ -282,17 +289,17 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
                       Disk = taken
                       Role = Follower
                       Commit = l.Commit
-                      Sure = l.Commit
-                      Asked = 0 }
+                      VerifiedIndex = l.Commit
+                      MinRecoveryTerm = 0 }
 
-              let kept = if fault = CountsWhatALostDiskAcknowledged then l else { l with Acked = put id 0 l.Acked }
+              let kept = if fault = CountsWhatALostDiskAcknowledged then l else { l with MatchIndex = put id 0 l.MatchIndex }
 
               { state with Nodes = state.Nodes |> put id back |> put leader kept } ]
 
     seq {
         for id in present do
-            yield! stand id
-            yield! win id
+            yield! campaign id
+            yield! becomeLeader id
             yield! sync id
             crash id
 
@@ -302,11 +309,11 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
         for id in present do
             for other in ids do
                 yield! vote other id
-                yield! hearTerm id other
-                yield! lingerOn id other
+                yield! updateTerm id other
+                yield! skipStepDown id other
 
             for term in 1 .. bounds.MaxTerm do
-                if not state.Winners[term - 1].IsEmpty then yield! receive id term
+                if not state.LeadersOf[term - 1].IsEmpty then yield! receive id term
 
         for leader in leaders do
             yield! propose leader
@@ -314,21 +321,21 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
             for id in ids do
                 yield! acknowledge id leader
                 yield! install id leader
-                if isEmpty id then yield! comeBack id leader
+                if isEmpty id then yield! rejoin id leader
 
             for index in (node leader).Commit + 1 .. (node leader).Log.Length do
                 yield! commit leader index
 
         for id in List.filter isEmpty ids do
-            yield! askTerms id
+            yield! queryTerms id
     }
 
 /// The invariants with their names in TLA+.
-let rules: (string * (State -> bool)) list =
-    let electionSafety state = state.Winners |> List.forall (fun winners -> winners.Count <= 1)
+let invariants: (string * (State -> bool)) list =
+    let electionSafety state = state.LeadersOf |> List.forall (fun winners -> winners.Count <= 1)
 
     let logMatching state =
-        let logs = [ yield! state.Nodes |> List.map _.Log; yield! state.Led ] |> List.distinct
+        let logs = [ yield! state.Nodes |> List.map _.Log; yield! state.LeaderLog ] |> List.distinct
 
         let matches (a: Entry list) (b: Entry list) =
             let same = Seq.zip a b |> Seq.tryFindIndexBack (fun (x, y) -> x.Term = y.Term)
@@ -337,13 +344,14 @@ let rules: (string * (State -> bool)) list =
         List.allPairs logs logs |> List.forall (fun (a, b) -> matches a b)
 
     let leaderCompleteness state =
-        let latest = state.Winners |> List.tryFindIndexBack (fun winners -> not winners.IsEmpty) |> Option.map ((+) 1)
+        let latest = state.LeadersOf |> List.tryFindIndexBack (fun winners -> not winners.IsEmpty) |> Option.map ((+) 1)
 
-        state.Nodes |> List.forall (fun n -> n.Role <> Leader || Some n.Term < latest || isPrefix state.Kept n.Log)
+        state.Nodes |> List.forall (fun n -> n.Role <> Leader || Some n.Term < latest || isPrefix state.Acknowledged n.Log)
 
     let stateMachineSafety state =
         state.Nodes
-        |> List.forall (fun n -> n.Commit <= n.Log.Length && n.Commit <= state.Kept.Length && agree n.Log state.Kept n.Commit)
+        |> List.forall (fun n ->
+            n.Commit <= n.Log.Length && n.Commit <= state.Acknowledged.Length && agree n.Log state.Acknowledged n.Commit)
 
     [ "ElectionSafety", electionSafety
       "LogMatching", logMatching
@@ -362,7 +370,7 @@ let key (state: State) =
             number entry.Term
             number entry.By
 
-    let several (members: Set<int>) =
+    let nodeSet (members: Set<int>) =
         number members.Count
         Set.iter number members
 
@@ -380,15 +388,15 @@ let key (state: State) =
             | Empty -> 3
         )
 
-        several n.Votes
+        nodeSet n.Votes
         number n.Commit
-        List.iter number n.Acked
-        number n.Sure
-        number n.Asked
+        List.iter number n.MatchIndex
+        number n.VerifiedIndex
+        number n.MinRecoveryTerm
 
-    List.iter log state.Led
-    List.iter number state.Told
-    List.iter several state.Winners
-    log state.Kept
+    List.iter log state.LeaderLog
+    List.iter number state.LeaderCommit
+    List.iter nodeSet state.LeadersOf
+    log state.Acknowledged
     number state.Wipes
     text.ToString()

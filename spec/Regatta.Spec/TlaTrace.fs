@@ -10,14 +10,14 @@ type private Node() =
     member val Run = 0 with get, set
     /// The written term, and the last one reported to TableRaft.
     member val Term = 0L with get, set
-    member val Told = struct (0L, 0L) with get, set
+    member val Emitted = struct (0L, 0L) with get, set
     member val Votes = List<struct (int64 * int64)>() with get
     member val HasEntries = false with get, set
-    member val Leads = 0L with get, set
+    member val LeaderTerm = 0L with get, set
 
 /// The group commits that reached the disk, by node, run and number.
-let private survivors (events: Event list) =
-    let found = HashSet<struct (int64 * int * int64)>()
+let private durableCommits (events: Event list) =
+    let durable = HashSet<struct (int64 * int * int64)>()
     let run = Dictionary<int64, int>()
     let taken = HashSet<struct (int64 * int * int64)>()
     let runOf node = if run.ContainsKey node then run[node] else 0
@@ -25,18 +25,18 @@ let private survivors (events: Event list) =
     for event in events do
         match event.Act with
         | Began(_, groupCommits) ->
-            for struct (node, at, groupCommit) in taken do
-                if node = event.Node && at = runOf node && groupCommit <= groupCommits then
-                    found.Add(struct (node, at, groupCommit)) |> ignore
+            for struct (node, takenRun, groupCommit) in taken do
+                if node = event.Node && takenRun = runOf node && groupCommit <= groupCommits then
+                    durable.Add(struct (node, takenRun, groupCommit)) |> ignore
 
             run[event.Node] <- runOf event.Node + 1
         | Taken groupCommit -> taken.Add(struct (event.Node, runOf event.Node, groupCommit)) |> ignore
-        | Synced groupCommit -> found.Add(struct (event.Node, runOf event.Node, groupCommit)) |> ignore
+        | Synced groupCommit -> durable.Add(struct (event.Node, runOf event.Node, groupCommit)) |> ignore
         | _ -> ()
 
-    found
+    durable
 
-type private Teller(survives: HashSet<struct (int64 * int * int64)>) =
+type private Translator(durable: HashSet<struct (int64 * int * int64)>) =
     let nodes = Dictionary<int64, Node>()
     let leaders = Dictionary<int64, int64>()
     let actions = List<string>()
@@ -45,19 +45,19 @@ type private Teller(survives: HashSet<struct (int64 * int * int64)>) =
         if not (nodes.ContainsKey id) then nodes[id] <- Node()
         nodes[id]
 
-    let tell (name: string) (numbers: int64 list) =
+    let emit (name: string) (numbers: int64 list) =
         let arguments = numbers |> List.map string |> String.concat ", "
         actions.Add $"<<\"{name}\", {arguments}>>"
 
-    let hear id (node: Node) (struct (term, vote)) =
-        let struct (known, voted) = node.Told
+    let emitHardState id (node: Node) (struct (term, vote)) =
+        let struct (lastTerm, voted) = node.Emitted
 
-        if term > known || vote <> voted then
-            if vote = id then tell "Stand" [ id ]
-            elif vote <> 0L then tell "Vote" [ vote; id ]
-            else tell "HearTerm" [ id; term ]
+        if term > lastTerm || vote <> voted then
+            if vote = id then emit "Stand" [ id ]
+            elif vote <> 0L then emit "Vote" [ vote; id ]
+            else emit "HearTerm" [ id; term ]
 
-            node.Told <- struct (term, vote)
+            node.Emitted <- struct (term, vote)
 
     let rec write id (node: Node) steps =
         match steps with
@@ -65,13 +65,13 @@ type private Teller(survives: HashSet<struct (int64 * int * int64)>) =
         | Hard(term, vote, _, _) :: rest ->
             node.Votes.Add(struct (term, vote))
             node.Term <- term
-            if node.Leads < term then node.Leads <- 0L
+            if node.LeaderTerm < term then node.LeaderTerm <- 0L
             write id node rest
         | Delete(_, _) :: Hard _ :: _ -> failwith "A trace for TLC must be without snapshots and cuts."
         | Delete _ :: rest -> write id node rest
-        | Put(_, term, _) :: rest when node.Leads = term ->
+        | Put(_, term, _) :: rest when node.LeaderTerm = term ->
             node.HasEntries <- true
-            tell "Propose" [ id ]
+            emit "Propose" [ id ]
             write id node rest
         | Put(first, _, _) :: _ ->
             node.HasEntries <- true
@@ -82,56 +82,56 @@ type private Teller(survives: HashSet<struct (int64 * int * int64)>) =
                     | Put _ -> true
                     | _ -> false)
 
-            tell "Receive" [ id; node.Term; first - 1L; first - 1L + int64 puts.Length ]
+            emit "Receive" [ id; node.Term; first - 1L; first - 1L + int64 puts.Length ]
             write id node (List.skip puts.Length steps)
 
     let take id (node: Node) groupCommit =
-        if survives.Contains(struct (id, node.Run, groupCommit)) then
-            Seq.iter (hear id node) node.Votes
-            if node.HasEntries then tell "Sync" [ id ]
+        if durable.Contains(struct (id, node.Run, groupCommit)) then
+            Seq.iter (emitHardState id node) node.Votes
+            if node.HasEntries then emit "Sync" [ id ]
 
         node.Votes.Clear()
         node.HasEntries <- false
 
     member _.Actions = List.ofSeq actions
 
-    member _.Tell(group: int64, event: Event) =
+    member _.Translate(group: int64, event: Event) =
         let id = event.Node
         let node = nodeOf id
 
         match event.Act with
         | Began _ ->
-            if node.Run > 0 then tell "Crash" [ id ]
-            let struct (term, _) = node.Told
+            if node.Run > 0 then emit "Crash" [ id ]
+            let struct (term, _) = node.Emitted
             node.Run <- node.Run + 1
             node.Term <- term
-            node.Leads <- 0L
+            node.LeaderTerm <- 0L
             node.Votes.Clear()
             node.HasEntries <- false
-        | Wrote(of', steps) when of' = group -> write id node steps
+        | Wrote(g, steps) when g = group -> write id node steps
         | Taken groupCommit -> take id node groupCommit
-        | Won(of', term) when of' = group ->
+        | Won(g, term) when g = group ->
             leaders[term] <- id
-            node.Leads <- term
-            tell "Win" [ id ]
-        | Matched(of', term, index) when of' = group && node.Term = term ->
-            tell "Receive" [ id; term; index; index ]
-            tell "Acknowledge" [ id; leaders[term]; index ]
-        | Committed(of', index) when of' = group && node.Leads > 0L -> tell "Commit" [ id; index ]
+            node.LeaderTerm <- term
+            emit "Win" [ id ]
+        | Matched(g, term, index) when g = group && node.Term = term ->
+            emit "Receive" [ id; term; index; index ]
+            emit "Acknowledge" [ id; leaders[term]; index ]
+        | Committed(g, index) when g = group && node.LeaderTerm > 0L -> emit "Commit" [ id; index ]
         | _ -> ()
 
 /// The module TraceData, and the constants of its model.
 let toModule (group: int64) (events: Event list) =
-    let teller = Teller(survivors events)
+    let translator = Translator(durableCommits events)
 
     for event in events do
-        teller.Tell(group, event)
+        translator.Translate(group, event)
 
     let steps =
         events
         |> List.collect (fun event ->
             match event.Act with
-            | Wrote(of', steps) when of' = group -> steps
+            | Wrote(g, steps) when g = group -> steps
             | _ -> [])
 
     let greatest choose = steps |> List.choose choose |> List.max
@@ -146,10 +146,10 @@ let toModule (group: int64) (events: Event list) =
         | Put(index, _, _) -> Some index
         | _ -> None
 
-    let actions = teller.Actions |> String.concat ",\n    "
+    let actions = translator.Actions |> String.concat ",\n    "
     let text = $"---- MODULE TraceData ----\nTrace == <<\n    {actions}>>\n====\n"
 
     {| Text = text
-       Actions = teller.Actions.Length
+       Actions = translator.Actions.Length
        MaxTerm = greatest term
        MaxLog = greatest index |}

@@ -5,56 +5,56 @@ module internal Regatta.Spec.TracedGroup
 open System.Collections.Generic
 open Regatta.Spec.RaftTrace
 
-let nothing = { Index = 0L; Term = 0L }
-let blank = { Term = 0L; Vote = 0L; Snapshot = nothing; Log = nothing }
+let emptyLog = { Index = 0L; Term = 0L }
+let emptyState = { Term = 0L; Vote = 0L; Snapshot = emptyLog; Log = emptyLog }
 
 /// A term with a leader: the end of the leader's log at its election, and now.
-type Leadership = { Leader: int64; Base: End; mutable Last: int64 }
+type Leadership = { Leader: int64; Base: LogPosition; mutable Last: int64 }
 
 /// The promises of a lost disk: acknowledged entries that were committed, and votes, whose term the candidate knows. Excludes candidates
 /// whose disks were lost since.
-type Promised = { Least: int64; Terms: Map<int64, int64> }
+type LostPromises = { MinIndex: int64; Terms: Map<int64, int64> }
 
 /// A group on a node.
 type Member() =
-    member val Now = blank with get, set
-    member val OnDisk = blank with get, set
+    member val Current = emptyState with get, set
+    member val OnDisk = emptyState with get, set
     member val Commit = 0L with get, set
     member val Applied = 0L with get, set
     /// The term in which it is leader; 0: none.
-    member val Leads = 0L with get, set
+    member val LeaderTerm = 0L with get, set
     /// The minimum state for its recovery after it has lost its disk.
-    member val Owes: Promised option = None with get, set
+    member val Promises: LostPromises option = None with get, set
 
 type Group() =
     member val Members = Dictionary<int64, Member>()
     member val Terms = Dictionary<int64, Leadership>()
-    member val Sums = Dictionary<struct (int64 * int64), uint64>()
+    member val Checksums = Dictionary<struct (int64 * int64), uint64>()
     /// By candidate and term: the end of its log at the start of the election.
-    member val Stood = Dictionary<struct (int64 * int64), End>()
+    member val CandidateLogs = Dictionary<struct (int64 * int64), LogPosition>()
     /// By candidate and term: the nodes whose votes are on disk.
     member val Votes = Dictionary<struct (int64 * int64), Set<int64>>()
     /// By member and term: the index that the member has acknowledged, and the one that the leader knows.
     member val Matched = Dictionary<struct (int64 * int64), int64>()
     member val Counted = Dictionary<struct (int64 * int64), int64>()
     /// By node and earlier term: the index up to which its log matched that term's leader.
-    member val Left = Dictionary<struct (int64 * int64), int64>()
+    member val MatchAtTermEnd = Dictionary<struct (int64 * int64), int64>()
     /// By node and term: its vote, also of lost disks.
     member val VotedFor = Dictionary<struct (int64 * int64), int64>()
-    member val Shown = Dictionary<int64, Shown>()
+    member val AppliedStates = Dictionary<int64, RevisionHash>()
     /// The committed entries.
-    member val Kept = nothing with get, set
+    member val LastCommitted = emptyLog with get, set
 
     member group.Member node =
         match group.Members.TryGetValue node with
-        | true, known -> known
+        | true, existing -> existing
         | _ ->
             let fresh = Member()
             group.Members[node] <- fresh
             fresh
 
     /// The term of a log's entry; None: the log is shorter.
-    member group.TermAt (log: End) index =
+    member group.TermAt (log: LogPosition) index =
         let rec back term =
             let before = group.Terms[term].Base
             if index > before.Index then term else back before.Term
@@ -63,8 +63,8 @@ type Group() =
         elif index = 0L then Some 0L
         else Some(back log.Term)
 
-    member group.Agree (one: End) (other: End) index =
-        index <= one.Index && index <= other.Index && group.TermAt one index = group.TermAt other index
+    member group.LogsMatch (a: LogPosition) (b: LogPosition) index =
+        index <= a.Index && index <= b.Index && group.TermAt a index = group.TermAt b index
 
     member group.LogOf term =
         match group.Terms.TryGetValue term with
@@ -73,18 +73,18 @@ type Group() =
         | _ -> None
 
     /// The last index at which two logs match.
-    member group.Common (one: End) (other: End) =
-        let rec down index = if group.TermAt one index = group.TermAt other index then index else down (index - 1L)
-        down (min one.Index other.Index)
+    member group.LastCommonIndex (a: LogPosition) (b: LogPosition) =
+        let rec down index = if group.TermAt a index = group.TermAt b index then index else down (index - 1L)
+        down (min a.Index b.Index)
 
-    member group.Prefix (log: End) index = { Index = index; Term = group.TermAt log index |> Option.defaultValue 0L }
-    member group.IsCommitted(at: End) = group.TermAt group.Kept at.Index = Some at.Term
+    member group.Prefix (log: LogPosition) index = { Index = index; Term = group.TermAt log index |> Option.defaultValue 0L }
+    member group.IsCommitted(position: LogPosition) = group.TermAt group.LastCommitted position.Index = Some position.Term
 
 /// One node's log database, over all runs of the node.
 type Database() =
     member val Members = 0L with get, set
-    member val Number = 0L with get, set
+    member val LineNumber = 0L with get, set
     member val Synced = 0L with get, set
     member val Taken = 0L with get, set
-    member val Queued = List<struct (int64 * Kept)>() with get, set
-    member val GroupCommits = Queue<struct (int64 * List<struct (int64 * Kept)>)>()
+    member val Queued = List<struct (int64 * LogState)>() with get, set
+    member val GroupCommits = Queue<struct (int64 * List<struct (int64 * LogState)>)>()

@@ -103,11 +103,11 @@ type Query =
     | Txn of Txn
 
 /// `Count` = number of keys in this answer, or with CountOnly the number that would be; `More` = another key matches.
-type RangeAnswer = { Kvs: KeyValue list; More: bool; Count: int64 }
+type RangeReply = { Kvs: KeyValue list; More: bool; Count: int64 }
 
 [<RequireQualifiedAccess>]
 type Response =
-    | Range of RangeAnswer
+    | Range of RangeReply
     /// The pair before the put, if requested and existing.
     | Put of prevKv: KeyValue option
     /// `deleted` is 0 unless the request set Count or PrevKv (as Go Regatta has it).

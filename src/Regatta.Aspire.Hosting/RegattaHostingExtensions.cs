@@ -6,7 +6,7 @@ namespace Aspire.Hosting;
 /// <summary>Adds Regatta leader and follower sites to an Aspire application.</summary>
 public static class RegattaHostingExtensions
 {
-    private const string DataDirectory = "REGATTA_DATA_DIR";
+    private const string DataDirectoryVariable = "REGATTA_DATA_DIR";
 
     /// <summary>
     /// Adds a single-node leader site with a table named <c>default</c>. Its data is deleted when the application stops, unless you call
@@ -17,7 +17,7 @@ public static class RegattaHostingExtensions
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string command = "regatta")
     {
         ArgumentNullException.ThrowIfNull(builder);
-        return builder.AddNode(name, command).Leads();
+        return builder.AddNode(name, command).AsLeaderSite();
     }
 
     /// <summary>Runs a leader site like <see cref="AddRegatta"/>, but in a container.</summary>
@@ -26,7 +26,7 @@ public static class RegattaHostingExtensions
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string image)
     {
         ArgumentNullException.ThrowIfNull(builder);
-        return builder.AddContainerNode(name).WithImage(image).Leads();
+        return builder.AddContainerNode(name).WithImage(image).AsLeaderSite();
     }
 
     /// <summary>
@@ -50,16 +50,16 @@ public static class RegattaHostingExtensions
     public static IResourceBuilder<IRegattaSite> WithDataVolume(this IResourceBuilder<IRegattaSite> site, string? volume = null)
     {
         ArgumentNullException.ThrowIfNull(site);
-        return site.WithVolume(volume ?? $"{site.Resource.Name}-data", "/var/lib/regatta", DataDirectory);
+        return site.WithVolume(volume ?? $"{site.Resource.Name}-data", "/var/lib/regatta", DataDirectoryVariable);
     }
 
-    private static IResourceBuilder<IRegattaSite> Leads(this IResourceBuilder<IRegattaSite> site) =>
+    private static IResourceBuilder<IRegattaSite> AsLeaderSite(this IResourceBuilder<IRegattaSite> site) =>
         site.WithArgs("leader").WithEnvironment("REGATTA_TABLES_NAMES", "default");
 
     private static IResourceBuilder<IRegattaSite> AddNode(this IDistributedApplicationBuilder builder, string name, string command)
     {
         IResourceBuilder<IRegattaSite> node = builder.AddResource(new RegattaExecutable(name, command, builder.AppHostDirectory));
-        foreach (string endpoint in RegattaEndpoints.InContainer.Keys)
+        foreach (string endpoint in RegattaEndpoints.ContainerPorts.Keys)
         {
             node.WithHttpEndpoint(name: endpoint).WithEnvironment(
                 $"REGATTA_{endpoint.ToUpperInvariant()}_ADDRESS",
@@ -68,14 +68,14 @@ public static class RegattaHostingExtensions
 
         builder.Services.AddKeyedSingleton<TemporaryDirectory>(name);
         return node.WithHttpHealthCheck("/readyz", endpointName: RegattaEndpoints.Rest)
-            .WithEnvironment(context => context.EnvironmentVariables[DataDirectory] =
+            .WithEnvironment(context => context.EnvironmentVariables[DataDirectoryVariable] =
                 context.ExecutionContext.Services.GetRequiredKeyedService<TemporaryDirectory>(name).Path);
     }
 
     private static IResourceBuilder<RegattaContainer> AddContainerNode(this IDistributedApplicationBuilder builder, string name)
     {
         IResourceBuilder<RegattaContainer> node = builder.AddResource(new RegattaContainer(name));
-        foreach ((string endpoint, int port) in RegattaEndpoints.InContainer)
+        foreach ((string endpoint, int port) in RegattaEndpoints.ContainerPorts)
             node.WithHttpEndpoint(name: endpoint, targetPort: port);
         // In a local run, only this machine can reach the container, so TLS is optional. A deployed node needs certificates.
         if (builder.ExecutionContext.IsRunMode)

@@ -7,10 +7,9 @@ public sealed class BackupException(string message, Exception? cause = null) : E
     /// Whether the cause is an encryption key mismatch rather than damage. Either the key is wrong or missing, or a key was given for an
     /// unencrypted file.
     /// </summary>
-    internal bool IsOfOtherKey { get; private init; }
+    internal bool IsKeyMismatch { get; private init; }
 
-    /// <summary>Whether the cause is a format version mismatch rather than damage.</summary>
-    internal bool IsOfOtherVersion { get; init; }
+    internal bool IsVersionMismatch { get; init; }
 
-    internal static BackupException OtherKey(string message) => new(message) { IsOfOtherKey = true };
+    internal static BackupException KeyMismatch(string message) => new(message) { IsKeyMismatch = true };
 }

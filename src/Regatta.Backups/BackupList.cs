@@ -10,32 +10,32 @@ public sealed record UnreadableBackup(string Id, string Problem);
 /// </remarks>
 public sealed class BackupList
 {
-    internal BackupList(IEnumerable<StoredBackup> all, IReadOnlyList<UnreadableBackup> unreadable) =>
-        (All, Unreadable) = ([.. all.OrderBy(static backup => backup.Manifest.Order)], unreadable);
+    internal BackupList(IEnumerable<StoredBackup> backups, IReadOnlyList<UnreadableBackup> unreadable) =>
+        (Readable, Unreadable) = ([.. backups.OrderBy(static backup => backup.Manifest.LogicalTime)], unreadable);
 
     /// <summary>All readable backups, in the order in which they were created.</summary>
-    public IReadOnlyList<StoredBackup> All { get; }
+    public IReadOnlyList<StoredBackup> Readable { get; }
 
     public IReadOnlyList<UnreadableBackup> Unreadable { get; }
 
     /// <summary>The backup with the newest access rules, or null if no backup includes access rules.</summary>
-    public StoredBackup? NewestRules => All.Reverse().Where(static backup => backup.Manifest.AnyCatalogue is not null)
+    public StoredBackup? WithNewestAccessRules => Readable.Reverse().Where(static backup => backup.Manifest.AnyCatalogue is not null)
         .MaxBy(static backup => (backup.Manifest.AnyCatalogue!.Epoch, backup.Manifest.AnyCatalogue.Revision));
 
     /// <summary>Returns the backups that meet a condition, starting with the one that has the newest data.</summary>
-    public IEnumerable<StoredBackup> NewestFirst(Func<BackupManifest, bool> condition)
+    public IEnumerable<StoredBackup> NewestFirst(Func<BackupManifest, bool> predicate)
     {
         // An insertion sort, because revisions give only a partial order. Most backups are newer than all before them.
         List<StoredBackup> ranked = [];
-        foreach (StoredBackup backup in All.Where(backup => condition(backup.Manifest)))
-            ranked.Insert(ranked.FindLastIndex(earlier => !earlier.Manifest.Outranks(backup.Manifest)) + 1, backup);
+        foreach (StoredBackup backup in Readable.Where(backup => predicate(backup.Manifest)))
+            ranked.Insert(ranked.FindLastIndex(earlier => !earlier.Manifest.HasNewerDataThan(backup.Manifest)) + 1, backup);
         return Enumerable.Reverse(ranked);
     }
 
     /// <summary>
     /// Returns, for each table name, the backups that contain the table. The backup with the table's newest state comes first.
     /// </summary>
-    public ILookup<string, (StoredBackup Backup, BackedUpTable Table)> Copies() => NewestFirst(static _ => true)
+    public ILookup<string, (StoredBackup Backup, BackedUpTable Table)> GetCopiesByTable() => NewestFirst(static _ => true)
         .SelectMany(static backup => backup.Manifest.Tables, static (backup, table) => (Backup: backup, Table: table))
         .OrderByDescending(static copy => copy.Table.Position)
         .ToLookup(static copy => copy.Table.Name);
@@ -45,11 +45,11 @@ public sealed class BackupList
     /// that the given backup's data reflects (<c>AsOf</c>).
     /// </summary>
     /// <param name="backup">The backup to compare with, or null to get all unreadable backups.</param>
-    public IEnumerable<UnreadableBackup> UnreadableAfter(StoredBackup? backup) =>
-        Unreadable.Where(other => backup is null || string.CompareOrdinal(other.Id, BackupSet.IdOf(backup.Manifest.AsOf)) >= 0);
+    public IEnumerable<UnreadableBackup> GetUnreadableAfter(StoredBackup? backup) =>
+        Unreadable.Where(other => backup is null || string.CompareOrdinal(other.Id, BackupRepository.FormatId(backup.Manifest.AsOf)) >= 0);
 
     /// <summary>Returns the given backup after checking that no unreadable backup could be newer.</summary>
     /// <exception cref="BackupException">An unreadable backup could be newer.</exception>
-    public StoredBackup? Certain(StoredBackup? newest) =>
-        UnreadableAfter(newest).LastOrDefault() is { } doubt ? throw new BackupException(doubt.Problem) : newest;
+    public StoredBackup? EnsureNoNewerUnreadable(StoredBackup? newest) =>
+        GetUnreadableAfter(newest).LastOrDefault() is { } unreadable ? throw new BackupException(unreadable.Problem) : newest;
 }

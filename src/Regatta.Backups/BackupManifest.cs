@@ -32,7 +32,6 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     [JsonIgnore]
     public BackedUpCatalogue? AnyCatalogue => Catalogue ?? Incomplete?.Catalogue;
 
-    /// <summary>The tables that were left out because they were damaged.</summary>
     [JsonIgnore]
     public IReadOnlyList<string> MissingTables => Incomplete?.MissingTables ?? [];
 
@@ -43,12 +42,11 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     public DateTimeOffset? OrderedAt { get; init; }
 
     /// <summary>A hybrid logical clock that sorts the backups of one location in the order in which they were made.</summary>
-    internal DateTimeOffset Order => OrderedAt ?? Created;
+    internal DateTimeOffset LogicalTime => OrderedAt ?? Created;
 
     /// <summary>An upper bound on how old the data was when the backup was made.</summary>
     internal TimeSpan Staleness => Created - AsOf;
 
-    /// <summary>Whether this backup covers all tables of the site.</summary>
     [JsonIgnore]
     public bool IsComplete => Catalogue is not null;
 
@@ -64,15 +62,15 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 
     /// <summary>Creates a manifest. Its <c>AsOf</c> time is the creation time minus the staleness of the stalest table.</summary>
     /// <param name="catalogue">The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</param>
-    internal static BackupManifest Of(
-        DateTimeOffset created, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
+    internal static BackupManifest Create(
+        DateTimeOffset createdAt, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
     {
         ulong staleness = tables.Max(static table => table.StalenessMs) ?? 0;
-        return new BackupManifest(FormatVersion.Current, created, node, tables)
+        return new BackupManifest(FormatVersion.Current, createdAt, node, tables)
         {
             Catalogue = catalogue,
-            AsOf = staleness < (ulong)created.ToUnixTimeMilliseconds()
-                ? created - TimeSpan.FromMilliseconds((long)staleness)
+            AsOf = staleness < (ulong)createdAt.ToUnixTimeMilliseconds()
+                ? createdAt - TimeSpan.FromMilliseconds((long)staleness)
                 : DateTimeOffset.UnixEpoch,
         };
     }
@@ -85,19 +83,18 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     /// A newer backup can have an older <c>AsOf</c>, because that time is computed from an upper bound on the node's staleness. In the
     /// worst case, the node restarted while its site was cut off, and does not know its staleness at all.
     /// </remarks>
-    internal BackupManifest NoOlderThan(BackupManifest earlier)
+    internal BackupManifest InheritAsOf(BackupManifest earlier)
     {
         if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(AnyCatalogue?.Revision >= earlier.Catalogue?.Revision))
             return this;
         return earlier.HasWritesMissingFrom(this) ? this : this with { AsOf = earlier.AsOf };
     }
 
-    /// <summary>Returns this manifest, ordered after that of an earlier backup.</summary>
-    internal BackupManifest After(BackupManifest earlier) =>
-        earlier.Order < Order ? this : this with { OrderedAt = earlier.Order.AddMilliseconds(1) };
+    internal BackupManifest OrderAfter(BackupManifest earlier) =>
+        earlier.LogicalTime < LogicalTime ? this : this with { OrderedAt = earlier.LogicalTime.AddMilliseconds(1) };
 
     /// <summary>Whether this backup has newer data than one that was made after it. Times decide only if revisions cannot.</summary>
-    internal bool Outranks(BackupManifest later) => Epoch != later.Epoch
+    internal bool HasNewerDataThan(BackupManifest later) => Epoch != later.Epoch
         ? Epoch > later.Epoch
         : later.Staleness > TimeSpan.Zero && HasWritesMissingFrom(later) && (!later.HasWritesMissingFrom(this) || AsOf > later.AsOf);
 
@@ -117,8 +114,12 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         {
             // Read the format version on its own first, because the other fields depend on it.
             int version = JsonSerializer.Deserialize(json, ManifestJson.Default.ManifestVersion)?.Format ?? 0;
-            return FormatVersion.Mismatch(name, version) is { } mismatch
-                ? throw new BackupException($"{mismatch}: to restore this backup, {FormatVersion.HowToMove}") { IsOfOtherVersion = true }
+            return FormatVersion.DescribeMismatch(name, version) is { } mismatch
+                ? throw new BackupException($"{mismatch}: to restore this backup, {FormatVersion.MigrationAdvice}")
+                {
+                    IsVersionMismatch =
+                    true
+                }
                 : JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest)!;
         }
         catch (JsonException e)
@@ -151,7 +152,7 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyList<string>? Placements { get; init; }
 
-    public AccessCopy Access() => new()
+    public AccessCopy ToAccessCopy() => new()
     {
         Rules = { Rules },
         Tokens = { Tokens.ToDictionary() },
@@ -179,7 +180,6 @@ public sealed record BackedUpTable(
     /// </summary>
     public ulong? StalenessMs { get; init; }
 
-    /// <summary>The epoch that the table was in when it was backed up.</summary>
     public ulong Epoch { get; init; }
 
     /// <summary>
@@ -198,14 +198,13 @@ public sealed record BackedUpTable(
     /// <summary>The sort key that orders the backups of one table from oldest to newest.</summary>
     internal (ulong Epoch, ulong Incarnation, ulong Revision) Position => (Epoch, Incarnation, Revision);
 
-    /// <summary>Whether this backup of a table holds a later state than another backup of the same table.</summary>
     public bool IsNewerThan(BackedUpTable other) => Position.CompareTo(other.Position) > 0;
 
     /// <summary>Creates the manifest entry for a snapshot of a table.</summary>
-    /// <param name="stored">Maps a file's content hash to its name in the backup storage.</param>
-    internal static BackedUpTable Of(string name, TableFiles files, Func<string, string> stored) => new(
-        name, Hex(files.HistoryId), files.Incarnation, files.Revision, Hex(files.ChainHash), files.LogIndex, files.LogTerm,
-        [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, Hex(file.Hash), stored(Hex(file.Hash))))])
+    /// <param name="getStoredName">Maps a file's content hash to its name in the backup storage.</param>
+    internal static BackedUpTable Create(string name, TableFiles files, Func<string, string> getStoredName) => new(
+        name, ToHex(files.HistoryId), files.Incarnation, files.Revision, ToHex(files.ChainHash), files.LogIndex, files.LogTerm,
+        [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, ToHex(file.Hash), getStoredName(ToHex(file.Hash))))])
     {
         StalenessMs = files.HasStalenessMs ? files.StalenessMs : null,
         Epoch = files.Epoch,
@@ -213,26 +212,26 @@ public sealed record BackedUpTable(
         IsChecked = files.IsChecked,
     };
 
-    internal TableFiles Message()
+    internal TableFiles ToProto()
     {
         TableFiles message = new()
         {
-            HistoryId = Parse(HistoryId),
+            HistoryId = FromHex(HistoryId),
             Incarnation = Incarnation,
             Revision = Revision,
-            ChainHash = Parse(ChainHash),
+            ChainHash = FromHex(ChainHash),
             LogIndex = LogIndex,
             LogTerm = LogTerm,
             FormatVersion = FormatVersion.Current,
         };
         message.Files.AddRange(
-            Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = Parse(file.Hash) }));
+            Files.Select(static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = FromHex(file.Hash) }));
         return message;
     }
 
-    private static string Hex(ByteString bytes) => Convert.ToHexStringLower(bytes.Span);
+    private static string ToHex(ByteString bytes) => Convert.ToHexStringLower(bytes.Span);
 
-    private static ByteString Parse(string hex) => UnsafeByteOperations.UnsafeWrap(Convert.FromHexString(hex));
+    private static ByteString FromHex(string hex) => UnsafeByteOperations.UnsafeWrap(Convert.FromHexString(hex));
 }
 
 /// <summary>A file's entry in a backup manifest: its size, its hash and where it is stored.</summary>
@@ -244,7 +243,6 @@ public sealed record BackedUpFile(string Name, long Bytes, string Hash, string S
 /// <summary>A manifest reduced to its format version, the one field that can be read in every version.</summary>
 internal sealed record ManifestVersion(int Format);
 
-/// <summary>Source-generated JSON serialization for backup manifests.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true, WriteIndented = true)]
 [JsonSerializable(typeof(BackupManifest))]

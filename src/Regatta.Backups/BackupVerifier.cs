@@ -7,8 +7,8 @@ namespace Regatta.Backups;
 /// <summary>Finds damage in backed-up tables. It remembers its results, so use it for one operation only. Not thread-safe.</summary>
 internal sealed class BackupVerifier(IBackupStorage storage)
 {
-    private readonly Dictionary<string, string?> _files = [];
-    private readonly Dictionary<BackedUpTable, string?> _tables = [];
+    private readonly Dictionary<string, string?> _damageByFile = [];
+    private readonly Dictionary<BackedUpTable, string?> _damageByTable = [];
 
     /// <summary>Checks a table's files against their hashes. Then opens a temporary copy of the table, and checks every block.</summary>
     /// <param name="onFile">Called with the size of each file that has been read.</param>
@@ -24,14 +24,14 @@ internal sealed class BackupVerifier(IBackupStorage storage)
                 + "free some space there, or set TMPDIR to another directory");
         }
         // Only this user can read the directory, which gets the plaintext of encrypted backups.
-        DirectoryInfo copy = Directory.CreateTempSubdirectory("regatta-verify-");
+        DirectoryInfo tempDirectory = Directory.CreateTempSubdirectory("regatta-verify-");
         try
         {
             foreach (BackedUpFile file in table.Files)
             {
                 try
                 {
-                    await DownloadAsync(table, file, copy.FullName, token);
+                    await DownloadAsync(table, file, tempDirectory.FullName, token);
                 }
                 catch (BackupException e)
                 {
@@ -42,11 +42,11 @@ internal sealed class BackupVerifier(IBackupStorage storage)
             }
 
             if (problems.Count == 0)
-                TableChecksums.Verify(copy.FullName);
+                TableFileVerifier.Verify(tempDirectory.FullName);
         }
         catch (StorageCorruptionException e)
         {
-            string damage = e.Message.Replace(copy.FullName, table.Name, StringComparison.Ordinal);
+            string damage = e.Message.Replace(tempDirectory.FullName, table.Name, StringComparison.Ordinal);
             problems.Add($"table {table.Name} was already damaged when it was backed up: {damage}");
         }
         catch (StorageException e)
@@ -55,7 +55,7 @@ internal sealed class BackupVerifier(IBackupStorage storage)
         }
         finally
         {
-            copy.Delete(recursive: true);
+            tempDirectory.Delete(recursive: true);
         }
 
         return problems;
@@ -67,9 +67,9 @@ internal sealed class BackupVerifier(IBackupStorage storage)
     {
         if (!table.IsChecked)
         {
-            return _tables.TryGetValue(table, out string? known)
-                ? known
-                : _tables[table] = (await VerifyAsync(table, static _ => { }, token)).FirstOrDefault();
+            return _damageByTable.TryGetValue(table, out string? cached)
+                ? cached
+                : _damageByTable[table] = (await VerifyAsync(table, static _ => { }, token)).FirstOrDefault();
         }
 
         // Shared files need no check: if one is damaged, the older copy is no better.
@@ -82,10 +82,9 @@ internal sealed class BackupVerifier(IBackupStorage storage)
         return null;
     }
 
-    /// <summary>Returns why a file cannot be read with the right hash, or null if it can.</summary>
     public async Task<string?> FindDamageAsync(BackedUpTable table, BackedUpFile file, CancellationToken token)
     {
-        if (_files.TryGetValue(file.Stored, out string? problem))
+        if (_damageByFile.TryGetValue(file.Stored, out string? problem))
             return problem;
         try
         {
@@ -96,7 +95,7 @@ internal sealed class BackupVerifier(IBackupStorage storage)
             problem = e.Message;
         }
 
-        return _files[file.Stored] = problem;
+        return _damageByFile[file.Stored] = problem;
     }
 
     private async Task DownloadAsync(BackedUpTable table, BackedUpFile file, string directory, CancellationToken token)

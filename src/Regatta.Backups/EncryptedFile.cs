@@ -11,75 +11,75 @@ namespace Regatta.Backups;
 /// </remarks>
 internal static class EncryptedFile
 {
-    public const int TagBytes = 16;
+    public const int AuthTagBytes = 16;
 
     private const int SaltBytes = 32;
-    private const int HeaderBytes = 8 + BackupKey.IdBytes + SaltBytes;
+    private const int HeaderBytes = 8 + BackupEncryptionKey.FingerprintBytes + SaltBytes;
     private const int NonceBytes = 12;
     private const int ChunkBytes = 64 << 10;
-    private const int StoredChunkBytes = ChunkBytes + TagBytes;
+    private const int EncryptedChunkBytes = ChunkBytes + AuthTagBytes;
 
     /// <summary>The first bytes of every encrypted file; the digit is the version of the layout.</summary>
     public static ReadOnlySpan<byte> Magic => "RGTENC1\n"u8;
 
     /// <summary>The plaintext size for a given encrypted size, or -1 if no valid encrypted file can have that size.</summary>
-    public static long ContentBytes(long storedBytes)
+    public static long GetPlaintextSize(long storedBytes)
     {
-        (long full, long last) = Math.DivRem(storedBytes - HeaderBytes, StoredChunkBytes);
-        return last < TagBytes ? -1 : (full * ChunkBytes) + last - TagBytes;
+        (long fullChunks, long lastChunkBytes) = Math.DivRem(storedBytes - HeaderBytes, EncryptedChunkBytes);
+        return lastChunkBytes < AuthTagBytes ? -1 : (fullChunks * ChunkBytes) + lastChunkBytes - AuthTagBytes;
     }
 
     /// <summary>Writes an encrypted file, including its header, to the target stream.</summary>
     /// <param name="write">A callback that writes the plaintext to the stream that it receives.</param>
-    public static async Task WriteAsync(Stream target, BackupKey key, string name, Func<Stream, Task> write, CancellationToken token)
+    public static async Task WriteAsync(
+        Stream target, BackupEncryptionKey key, string name, Func<Stream, Task> write, CancellationToken token)
     {
         byte[] salt = RandomNumberGenerator.GetBytes(SaltBytes);
-        await target.WriteAsync((byte[])[.. Magic, .. key.Id, .. salt], token);
-        using AesGcm cipher = key.CipherOf(name, salt);
-        await using Encrypting content = new(target, cipher);
+        await target.WriteAsync((byte[])[.. Magic, .. key.Fingerprint, .. salt], token);
+        using AesGcm cipher = key.CreateCipher(name, salt);
+        await using EncryptingStream content = new(target, cipher);
         await write(content);
-        await content.EndChunkAsync(token);
+        await content.FlushChunkAsync(token);
     }
 
     /// <summary>
-    /// Returns a decrypting stream that takes ownership of <paramref name="stored"/>. Its reads throw if the file is damaged.
+    /// Returns a decrypting stream that takes ownership of <paramref name="ciphertext"/>. Its reads throw if the file is damaged.
     /// </summary>
     /// <exception cref="BackupException">The file was not written with this key, or is damaged.</exception>
-    public static async Task<Stream> OpenAsync(Stream stored, BackupKey key, string name, CancellationToken token)
+    public static async Task<Stream> OpenAsync(Stream ciphertext, BackupEncryptionKey key, string name, CancellationToken token)
     {
         byte[] header = new byte[HeaderBytes];
-        await stored.ReadAtLeastAsync(header, HeaderBytes, throwOnEndOfStream: false, token);
+        await ciphertext.ReadAtLeastAsync(header, HeaderBytes, throwOnEndOfStream: false, token);
         if (!header.AsSpan().StartsWith(Magic))
         {
             string problem = $"{name} is not authenticated: it was made without a key, or is damaged or forged";
             // A file that starts with '{' is an unencrypted JSON manifest. Report a key mismatch rather than damage, because a key was
             // given for a backup that was made without one.
-            throw header[0] == '{' ? BackupException.OtherKey(problem) : new BackupException(problem);
+            throw header[0] == '{' ? BackupException.KeyMismatch(problem) : new BackupException(problem);
         }
 
-        if (!header.AsSpan(Magic.Length).StartsWith(key.Id))
-            throw BackupException.OtherKey($"{name} was made with another key");
-        return ContentBytes(stored.Length) is >= 0 and var length
-            ? new Decrypting(stored, key.CipherOf(name, header[^SaltBytes..]), name, length)
-            : throw Damaged(name);
+        if (!header.AsSpan(Magic.Length).StartsWith(key.Fingerprint))
+            throw BackupException.KeyMismatch($"{name} was made with another key");
+        return GetPlaintextSize(ciphertext.Length) is >= 0 and var length
+            ? new DecryptingStream(ciphertext, key.CreateCipher(name, header[^SaltBytes..]), name, length)
+            : throw AuthenticationError(name);
     }
 
-    private static BackupException Damaged(string name) => new($"{name} is damaged or forged: its authentication failed");
+    private static BackupException AuthenticationError(string name) => new($"{name} is damaged or forged: its authentication failed");
 
-    private static byte[] NonceOf(long chunk, int bytes)
+    private static byte[] CreateNonce(long chunkIndex, int bytes)
     {
         byte[] nonce = new byte[NonceBytes];
-        BinaryPrimitives.WriteInt64BigEndian(nonce, chunk);
+        BinaryPrimitives.WriteInt64BigEndian(nonce, chunkIndex);
         nonce[^1] = (byte)(bytes < ChunkBytes ? 1 : 0);
         return nonce;
     }
 
-    /// <summary>Encrypts what is written to it, chunk by chunk.</summary>
-    private sealed class Encrypting(Stream target, AesGcm cipher) : AsyncStream
+    private sealed class EncryptingStream(Stream target, AesGcm cipher) : AsyncOnlyStream
     {
-        private readonly byte[] _chunk = new byte[StoredChunkBytes];
-        private int _filled;
-        private long _number;
+        private readonly byte[] _chunk = new byte[EncryptedChunkBytes];
+        private int _bufferedBytes;
+        private long _chunkIndex;
 
         public override bool CanWrite => true;
 
@@ -87,20 +87,20 @@ internal static class EncryptedFile
         {
             while (!buffer.IsEmpty)
             {
-                int count = Math.Min(buffer.Length, ChunkBytes - _filled);
-                buffer[..count].CopyTo(_chunk.AsMemory(_filled));
+                int count = Math.Min(buffer.Length, ChunkBytes - _bufferedBytes);
+                buffer[..count].CopyTo(_chunk.AsMemory(_bufferedBytes));
                 buffer = buffer[count..];
-                if ((_filled += count) == ChunkBytes)
-                    await EndChunkAsync(cancellationToken);
+                if ((_bufferedBytes += count) == ChunkBytes)
+                    await FlushChunkAsync(cancellationToken);
             }
         }
 
-        public async Task EndChunkAsync(CancellationToken token)
+        public async Task FlushChunkAsync(CancellationToken token)
         {
-            Span<byte> content = _chunk.AsSpan(0, _filled);
-            cipher.Encrypt(NonceOf(_number++, _filled), content, content, _chunk.AsSpan(_filled, TagBytes));
-            await target.WriteAsync(_chunk.AsMemory(0, _filled + TagBytes), token);
-            _filled = 0;
+            Span<byte> content = _chunk.AsSpan(0, _bufferedBytes);
+            cipher.Encrypt(CreateNonce(_chunkIndex++, _bufferedBytes), content, content, _chunk.AsSpan(_bufferedBytes, AuthTagBytes));
+            await target.WriteAsync(_chunk.AsMemory(0, _bufferedBytes + AuthTagBytes), token);
+            _bufferedBytes = 0;
         }
     }
 
@@ -108,10 +108,10 @@ internal static class EncryptedFile
     /// A seekable stream that decrypts a file. It returns only authenticated bytes, and reports the end of the file only after verifying
     /// the last chunk.
     /// </summary>
-    private sealed class Decrypting(Stream stored, AesGcm cipher, string name, long length) : AsyncStream
+    private sealed class DecryptingStream(Stream ciphertext, AesGcm cipher, string name, long length) : AsyncOnlyStream
     {
-        private readonly byte[] _chunk = new byte[StoredChunkBytes];
-        private long _loaded = -1;
+        private readonly byte[] _chunk = new byte[EncryptedChunkBytes];
+        private long _loadedChunkIndex = -1;
 
         public override bool CanRead => true;
 
@@ -123,10 +123,10 @@ internal static class EncryptedFile
 
         public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
         {
-            (long number, long offset) = Math.DivRem(Math.Min(Position, length), ChunkBytes);
-            int bytes = (int)Math.Min(ChunkBytes, length - (number * ChunkBytes));
-            if (number != _loaded)
-                await LoadAsync(number, bytes, cancellationToken);
+            (long chunkIndex, long offset) = Math.DivRem(Math.Min(Position, length), ChunkBytes);
+            int bytes = (int)Math.Min(ChunkBytes, length - (chunkIndex * ChunkBytes));
+            if (chunkIndex != _loadedChunkIndex)
+                await LoadChunkAsync(chunkIndex, bytes, cancellationToken);
             int count = Math.Min(buffer.Length, bytes - (int)offset);
             _chunk.AsMemory((int)offset, count).CopyTo(buffer);
             Position += count;
@@ -138,28 +138,28 @@ internal static class EncryptedFile
             if (disposing)
             {
                 cipher.Dispose();
-                stored.Dispose();
+                ciphertext.Dispose();
             }
 
             base.Dispose(disposing);
         }
 
-        private async Task LoadAsync(long number, int bytes, CancellationToken token)
+        private async Task LoadChunkAsync(long chunkIndex, int bytes, CancellationToken token)
         {
-            _loaded = -1;
-            stored.Position = HeaderBytes + (number * StoredChunkBytes);
-            await stored.ReadExactlyAsync(_chunk.AsMemory(0, bytes + TagBytes), token);
+            _loadedChunkIndex = -1;
+            ciphertext.Position = HeaderBytes + (chunkIndex * EncryptedChunkBytes);
+            await ciphertext.ReadExactlyAsync(_chunk.AsMemory(0, bytes + AuthTagBytes), token);
             try
             {
                 Span<byte> content = _chunk.AsSpan(0, bytes);
-                cipher.Decrypt(NonceOf(number, bytes), content, _chunk.AsSpan(bytes, TagBytes), content);
+                cipher.Decrypt(CreateNonce(chunkIndex, bytes), content, _chunk.AsSpan(bytes, AuthTagBytes), content);
             }
             catch (AuthenticationTagMismatchException)
             {
-                throw Damaged(name);
+                throw AuthenticationError(name);
             }
 
-            _loaded = number;
+            _loadedChunkIndex = chunkIndex;
         }
     }
 }

@@ -29,5 +29,5 @@ public interface IBackupStorage : IDisposable
 
 /// <summary>An entry in a listing of the backup storage: a file's name, size and time of writing.</summary>
 /// <param name="Name">The file's name without its folder.</param>
-/// <param name="Written">When the file was written, according to the storage's clock.</param>
-public readonly record struct StoredFile(string Name, long Bytes, DateTimeOffset Written);
+/// <param name="WrittenAt">When the file was written, according to the storage's clock.</param>
+public readonly record struct StoredFile(string Name, long Bytes, DateTimeOffset WrittenAt);

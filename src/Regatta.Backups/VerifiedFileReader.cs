@@ -9,12 +9,12 @@ namespace Regatta.Backups;
 internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable table) : IAsyncDisposable
 {
     // A few open files are enough, because a restore reads the files roughly in order.
-    private const int MostOpen = 4;
+    private const int MaxOpenFiles = 4;
 
-    private readonly List<(int Index, Stream Content)> _open = [];
+    private readonly List<(int Index, Stream Content)> _openFiles = [];
 
-    public static BackupException Problem(BackedUpTable table, BackedUpFile file, string what, Exception? cause = null) =>
-        new($"table {table.Name}: {BackupSet.PathOf(file)} is {what}", cause);
+    public static BackupException FileError(BackedUpTable table, BackedUpFile file, string state, Exception? cause = null) =>
+        new($"table {table.Name}: {BackupRepository.GetFilePath(file)} is {state}", cause);
 
     /// <summary>Opens a backed-up file and reads it to the end to verify its hash.</summary>
     /// <exception cref="BackupException">The file is missing or damaged. The message includes its path.</exception>
@@ -23,11 +23,11 @@ internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable t
         Stream content;
         try
         {
-            content = await storage.ReadAsync(BackupSet.PathOf(file), token);
+            content = await storage.ReadAsync(BackupRepository.GetFilePath(file), token);
         }
         catch (FileNotFoundException e)
         {
-            throw Problem(table, file, "missing", e);
+            throw FileError(table, file, "missing", e);
         }
 
         try
@@ -35,7 +35,7 @@ internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable t
             XxHash128 hash = new();
             await hash.AppendAsync(content, token);
             if (Convert.ToHexStringLower(hash.GetCurrentHash()) != file.Hash)
-                throw Problem(table, file, "damaged");
+                throw FileError(table, file, "damaged");
             return content;
         }
         catch
@@ -47,16 +47,16 @@ internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable t
 
     public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken token)
     {
-        Stream? content = _open.FirstOrDefault(one => one.Index == part.File).Content;
+        Stream? content = _openFiles.FirstOrDefault(file => file.Index == part.File).Content;
         if (content is null)
         {
-            if (_open.Count == MostOpen)
+            if (_openFiles.Count == MaxOpenFiles)
             {
-                await _open[0].Content.DisposeAsync();
-                _open.RemoveAt(0);
+                await _openFiles[0].Content.DisposeAsync();
+                _openFiles.RemoveAt(0);
             }
 
-            _open.Add(((int)part.File, content = await OpenAsync(storage, table, table.Files[(int)part.File], token)));
+            _openFiles.Add(((int)part.File, content = await OpenAsync(storage, table, table.Files[(int)part.File], token)));
         }
 
         content.Position = (long)part.Offset;
@@ -67,7 +67,7 @@ internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable t
 
     public async ValueTask DisposeAsync()
     {
-        foreach ((_, Stream content) in _open)
+        foreach ((_, Stream content) in _openFiles)
             await content.DisposeAsync();
     }
 }

@@ -20,24 +20,22 @@ namespace Regatta.Cli;
 /// </summary>
 internal static class CommandLine
 {
-    /// <summary>Parses the arguments and runs the chosen command.</summary>
-    /// <returns>The process's exit code. See <see cref="ExitCode"/>.</returns>
     public static async Task<int> RunAsync(string[] arguments, CommandContext context, CancellationToken interrupted)
     {
         try
         {
             // Stop the parser from expanding @FILE into arguments, because `kv put KEY @FILE` uses that syntax to read a value from a file.
             ParserConfiguration parser = new() { ResponseFileTokenReplacer = null };
-            CommonOptions common = new(context);
-            RootCommand root = Tree(context, common, NeedsNodeOptions(arguments));
-            if (await new NameCompletion(root, parser, common, context).TryPrintAsync(arguments, interrupted))
+            CommonCliOptions common = new(context);
+            RootCommand root = CreateRootCommand(context, common, NeedsNodeOptions(arguments));
+            if (await new TableAndKeyCompleter(root, parser, common, context).TryPrintAsync(arguments, interrupted))
                 return ExitCode.Ok;
-            ParseResult parsed = root.Parse(arguments is [] ? ["--help"] : WithContextAfterCommand(arguments), parser);
+            ParseResult parsed = root.Parse(arguments is [] ? ["--help"] : MoveContextOptionAfterCommand(arguments), parser);
             ThrowIfValueIsOption(parsed);
-            if (MistypedOption(parsed) is { } mistyped)
-                return RefuseOption(mistyped, parsed, context);
+            if (FindUnknownOption(parsed) is { } unknownOption)
+                return ReportUnknownOption(unknownOption, parsed, context);
             if (parsed.Action is ParseErrorAction)
-                return Refuse(parsed, context);
+                return ReportParseError(parsed, context);
             using StreamWriter output = new(context.Output, leaveOpen: true);
             InvocationConfiguration configuration = new()
             {
@@ -46,13 +44,13 @@ internal static class CommandLine
                 // signals ourselves.
                 ProcessTerminationTimeout = null,
                 Output = output,
-                Error = context.Error,
+                Error = context.StandardError,
             };
             return await parsed.InvokeAsync(configuration, interrupted);
         }
         catch (Exception e)
         {
-            return ErrorReport.Write(e, context, interrupted);
+            return CliErrorPrinter.Write(e, context, interrupted);
         }
     }
 
@@ -62,22 +60,27 @@ internal static class CommandLine
     /// Whether to include the options of the `leader` and `follower` commands, which start a node. Creating these options loads the node's
     /// assembly, which would dominate the run time of any other command.
     /// </param>
-    public static RootCommand Tree(CommandContext context, bool withNodeOptions) => Tree(context, new(context), withNodeOptions);
+    public static RootCommand CreateRootCommand(CommandContext context, bool withNodeOptions) =>
+        CreateRootCommand(context, new(context), withNodeOptions);
 
-    private static RootCommand Tree(CommandContext context, CommonOptions common, bool withNodeOptions)
+    private static RootCommand CreateRootCommand(CommandContext context, CommonCliOptions common, bool withNodeOptions)
     {
         RootCommand root = new("Regatta is a geo-distributed key-value store.")
         {
             DevCommand.Create(context),
-            withNodeOptions ? NodeCommand.Create(NodeCommand.Leader, context) : NodeCommand.Bare(NodeCommand.Leader),
-            withNodeOptions ? NodeCommand.Create(NodeCommand.Follower, context) : NodeCommand.Bare(NodeCommand.Follower),
+            withNodeOptions
+                ? RunNodeCommand.Create(RunNodeCommand.LeaderCommandName, context)
+                : RunNodeCommand.CreateWithoutOptions(RunNodeCommand.LeaderCommandName),
+            withNodeOptions
+                ? RunNodeCommand.Create(RunNodeCommand.FollowerCommandName, context)
+                : RunNodeCommand.CreateWithoutOptions(RunNodeCommand.FollowerCommandName),
             StatusCommand.Create(common),
             KvCommands.Create(common),
-            ApplyCommand.Create(common),
+            ApplyFilesCommand.Create(common),
             DiffCommand.Create(common),
             ExportCommand.Create(common),
             ImportCommand.Create(common),
-            SyncCommand.Create(common),
+            DirectorySyncCommand.Create(common),
             ReleaseCommands.Create(common),
             LeaseCommands.Create(common),
             LockCommand.Create(common),
@@ -85,14 +88,14 @@ internal static class CommandLine
             LimitCommands.Create(common),
             SiteCommands.Create(common, SiteListCommand.Create(common)),
             SiteNodeCommands.Create(common),
-            TopCommand.Create(common),
+            TopKeysCommand.Create(common),
             BackupCommands.Create(common),
-            MigrateCommands.Create(common),
-            ContextCommands.Create(common, context),
+            EtcdMigrateCommands.Create(common),
+            SavedContextCommands.Create(common, context),
             LoginCommand.Create(common),
             AccessCommands.Create(common),
             CertsCommand.Create(context),
-            CompletionCommand.Create(context),
+            ShellCompletionCommand.Create(context),
         };
         AddAliases(root);
         HelpPage.AddTo(root, common.ConnectionOptions);
@@ -111,7 +114,7 @@ internal static class CommandLine
     }
 
     /// <summary>Moves a leading --context option to after the command name, so that users can type it first, as in kubectl.</summary>
-    private static string[] WithContextAfterCommand(string[] arguments)
+    private static string[] MoveContextOptionAfterCommand(string[] arguments)
     {
         int length = arguments switch
         {
@@ -126,31 +129,31 @@ internal static class CommandLine
     private static bool NeedsNodeOptions(string[] arguments) => arguments switch
     {
         [] => false,
-        [NodeCommand.Leader or NodeCommand.Follower or "--help-all", ..] => true,
+        [RunNodeCommand.LeaderCommandName or RunNodeCommand.FollowerCommandName or "--help-all", ..] => true,
         // The user might have typed an option of `leader` or `follower` before the command name. Load those options, so that the error
         // message can say where the option belongs.
-        [['-', ..], ..] => arguments.Contains(NodeCommand.Leader) || arguments.Contains(NodeCommand.Follower),
+        [['-', ..], ..] => arguments.Contains(RunNodeCommand.LeaderCommandName) || arguments.Contains(RunNodeCommand.FollowerCommandName),
         [string first, ..] => first.StartsWith("[suggest", StringComparison.Ordinal),
     };
 
-    private static int Refuse(ParseResult parsed, CommandContext context)
+    private static int ReportParseError(ParseResult parsed, CommandContext context)
     {
         string path = parsed.CommandResult.Command.FullName();
-        string? habit = parsed.UnmatchedTokens is [string word, ..] ? Habits.Hint(path, word) : null;
-        ErrorReport.Write(context.Error, Cause(parsed, path), habit ?? $"see `{path} --help`");
+        string? hint = parsed.UnmatchedTokens is [string word, ..] ? OtherToolSyntaxHints.Find(path, word) : null;
+        CliErrorPrinter.Write(context.StandardError, DescribeParseError(parsed, path), hint ?? $"see `{path} --help`");
         return ExitCode.Usage;
     }
 
     // Returns the first argument that looks like an option, or null. The parser treats unknown options as positional arguments, so without
     // this check `kv del a --prefx` would delete the key range from "a" to "--prefx".
-    private static string? MistypedOption(ParseResult parsed)
+    private static string? FindUnknownOption(ParseResult parsed)
     {
-        Token? before = null;
+        Token? previous = null;
         foreach (Token token in parsed.Tokens.TakeWhile(token => token.Type != TokenType.DoubleDash))
         {
-            if (token is { Type: TokenType.Argument, Value: ['-', not (>= '0' and <= '9' or '.'), ..] } && !NeedsValue(before, parsed))
+            if (token is { Type: TokenType.Argument, Value: ['-', not (>= '0' and <= '9' or '.'), ..] } && !NeedsValue(previous, parsed))
                 return token.Value;
-            before = token;
+            previous = token;
         }
         return null;
     }
@@ -159,11 +162,11 @@ internal static class CommandLine
     // --dry-run` would take "--dry-run" as the value of -m and really delete the key.
     private static void ThrowIfValueIsOption(ParseResult parsed)
     {
-        foreach ((Token before, Token token) in parsed.Tokens.Zip(parsed.Tokens.Skip(1)))
+        foreach ((Token previous, Token token) in parsed.Tokens.Zip(parsed.Tokens.Skip(1)))
         {
-            if (token.Value is ['-', ..] && token.Value.Split('=')[0] is var name && NeedsValue(before, parsed)
+            if (token.Value is ['-', ..] && token.Value.Split('=')[0] is var name && NeedsValue(previous, parsed)
                 && parsed.CommandResult.Command.AllOptions().Any(option => option.Name == name || option.Aliases.Contains(name)))
-                throw CommandException.Usage($"{before.Value} needs a value, but the option {name} follows it");
+                throw CommandException.UsageError($"{previous.Value} needs a value, but the option {name} follows it");
         }
     }
 
@@ -171,26 +174,27 @@ internal static class CommandLine
         && parsed.CommandResult.Command.AllOptions().Any(option =>
             (option.Name == token.Value || option.Aliases.Contains(token.Value)) && option.Arity.MinimumNumberOfValues > 0);
 
-    private static int RefuseOption(string word, ParseResult parsed, CommandContext context)
+    private static int ReportUnknownOption(string word, ParseResult parsed, CommandContext context)
     {
         string path = parsed.CommandResult.Command.FullName();
-        string[] known = [.. parsed.CommandResult.Command.AllOptions().Select(option => option.Name)];
-        string literal = parsed.CommandResult.Command.Arguments.Count > 0 ? "; if it is a key or a value, put -- before it" : "";
-        (string message, string hint) = known.Contains(word)
+        string[] optionNames = [.. parsed.CommandResult.Command.AllOptions().Select(option => option.Name)];
+        string literalHint = parsed.CommandResult.Command.Arguments.Count > 0 ? "; if it is a key or a value, put -- before it" : "";
+        (string message, string hint) = optionNames.Contains(word)
             ? ($"{word} is an option of `{path}` and must come after it", $"write `{path} {word} ...`")
-            : ($"`{path}` has no option {word}{Suggestions.Question(word, known)}", $"`{path} --help` lists its options{literal}");
-        ErrorReport.Write(context.Error, message, Habits.Hint(path, word) ?? hint);
+            : ($"`{path}` has no option {word}{TypoSuggestions.DidYouMean(word, optionNames)}",
+                $"`{path} --help` lists its options{literalHint}");
+        CliErrorPrinter.Write(context.StandardError, message, OtherToolSyntaxHints.Find(path, word) ?? hint);
         return ExitCode.Usage;
     }
 
     // Picks the parse error to report. An unrecognized command or argument takes priority, because it causes the other errors.
-    private static string Cause(ParseResult parsed, string path)
+    private static string DescribeParseError(ParseResult parsed, string path)
     {
         if (parsed.UnmatchedTokens is not [string word, ..])
             return UsageErrors.Describe(parsed.Errors[0]);
-        IEnumerable<string> known = parsed.CommandResult.Command.Subcommands.Select(sub => sub.Name);
-        return known.Any()
-            ? $"`{path}` has no command {word}{Suggestions.Question(word, known)}"
+        IEnumerable<string> commandNames = parsed.CommandResult.Command.Subcommands.Select(sub => sub.Name);
+        return commandNames.Any()
+            ? $"`{path}` has no command {word}{TypoSuggestions.DidYouMean(word, commandNames)}"
             : $"`{path}` got an unexpected argument: {word}";
     }
 }

@@ -77,12 +77,12 @@ public sealed class RegattaConfigurationOptions
         {
             // If the whole section is stored in one key, its value must be a JSON object or array. The configuration binder would silently
             // ignore any other text and use the defaults.
-            if (configuration[section] is { } text && Settings.Parse(text, out string error) is null)
+            if (configuration[section] is { } text && SettingsParser.ParseJson(text, out string error) is null)
                 throw new FormatException($"the value of the configuration section {section} is not valid JSON: {error}");
-            TOptions bound = new();
-            (section.Length == 0 ? configuration : configuration.GetSection(section)).Bind(bound);
-            ValidateOptionsResult result = new DataAnnotationValidateOptions<TOptions>(name: null).Validate(section, bound);
-            if ((result.FailureMessage ?? check?.Invoke(bound)) is { } failure)
+            TOptions instance = new();
+            (section.Length == 0 ? configuration : configuration.GetSection(section)).Bind(instance);
+            ValidateOptionsResult result = new DataAnnotationValidateOptions<TOptions>(name: null).Validate(section, instance);
+            if ((result.FailureMessage ?? check?.Invoke(instance)) is { } failure)
                 throw new OptionsValidationException(section, typeof(TOptions), [failure]);
             return Task.CompletedTask;
         });

@@ -15,29 +15,29 @@ namespace Regatta.Client.Configuration;
 internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions options, IConfigurationRoot? root)
     : ConfigurationProvider, IDisposable
 {
-    private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>
     /// While the settings do not change, the cache file is rewritten at this interval to record that they are still up to date.
     /// </summary>
-    private static readonly TimeSpan CopyInterval = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan CacheFileRewriteInterval = TimeSpan.FromMinutes(1);
 
     private readonly CancellationTokenSource _stopping = new();
-    private readonly ManualResetEventSlim _hasRead = new();
+    private readonly ManualResetEventSlim _initialLoadDone = new();
     private bool _isLoaded;
 
-    // Only the FollowAsync loop uses the following fields, so they need no lock.
-    private readonly Acknowledger _acknowledger = new(options);
+    // Only the RunWatchLoopAsync loop uses the following fields, so they need no lock.
+    private readonly ReleaseAcknowledger _acknowledger = new(options);
     private TimeSpan? _staleness;
-    private ConfigurationCopy? _saved;
-    private (Dictionary<string, string?> Values, string Reason)? _refused;
-    private string? _reported;
+    private CachedConfiguration? _cacheFileContent;
+    private (Dictionary<string, string?> Values, string Reason)? _lastRejection;
+    private string? _lastReportedProblem;
 
     public RegattaConfigurationStatus Status { get; private set; } = new(options.Table, 0, CurrentAt: null, Problem: null);
 
     private ByteString Table => ByteString.CopyFromUtf8(options.Table);
 
-    private (ByteString First, ByteString AfterLast) Keys => KeyRanges.OfPrefix(options.Prefix);
+    private (ByteString First, ByteString AfterLast) KeyRange => KeyRanges.OfPrefix(options.Prefix);
 
     /// <summary>
     /// Starts loading the settings, and blocks only if there is no cache file. Later calls do nothing, because a watch keeps the values
@@ -48,15 +48,15 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         if (_isLoaded)
             return;
         _isLoaded = true;
-        if (options.CopyFile is { } file && ConfigurationCopy.Read(file, options.Table, options.Prefix) is { } copy)
+        if (options.CopyFile is { } file && CachedConfiguration.Read(file, options.Table, options.Prefix) is { } cached)
         {
-            Data = copy.Values;
-            Status = Status with { Revision = copy.Revision, CurrentAt = copy.CurrentAt };
-            _hasRead.Set();
+            Data = cached.Values;
+            Status = Status with { Revision = cached.Revision, CurrentAt = cached.CurrentAt };
+            _initialLoadDone.Set();
         }
 
-        _ = Task.Run(() => FollowAsync(_stopping.Token));
-        if (_hasRead.Wait(options.StartTimeout) || options.IsOptional)
+        _ = Task.Run(() => RunWatchLoopAsync(_stopping.Token));
+        if (_initialLoadDone.Wait(options.StartTimeout) || options.IsOptional)
             return;
         Dispose();
         throw new InvalidOperationException(
@@ -69,13 +69,13 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     {
         if (_stopping.IsCancellationRequested)
             return;
-        // No need to wait for the background loop: once it sees the cancellation, it no longer uses _stopping or _hasRead.
+        // No need to wait for the background loop: once it sees the cancellation, it no longer uses _stopping or _initialLoadDone.
         _stopping.Cancel();
         _stopping.Dispose();
-        _hasRead.Dispose();
+        _initialLoadDone.Dispose();
     }
 
-    private async Task FollowAsync(CancellationToken stopping)
+    private async Task RunWatchLoopAsync(CancellationToken stopping)
     {
         RegattaClient? client = null;
         while (!stopping.IsCancellationRequested)
@@ -85,20 +85,20 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
                 client ??= new RegattaClient(options.Client with
                 {
                     Application = options.Application,
-                    Answered = options.Client.Answered + (answer => _staleness = answer.Staleness),
+                    Answered = options.Client.Answered + (provenance => _staleness = provenance.Staleness),
                 });
                 await ReadAndWatchAsync(client, stopping);
             }
             catch (Exception e) when (e is RegattaException or CertificateException)
             {
-                Report(e.Message);
+                ReportProblem(e.Message);
             }
             catch (OperationCanceledException) when (stopping.IsCancellationRequested)
             {
                 break;
             }
 
-            await Task.Delay(TryAgain, options.Client.Clock, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.Delay(RetryDelay, options.Client.Clock, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
         client?.Dispose();
@@ -110,20 +110,20 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// </summary>
     private async Task ReadAndWatchAsync(RegattaClient client, CancellationToken stopping)
     {
-        Watermark watermark = await ReadWatermarkAsync(client, stopping);
+        RevisionFreshness watermark = await ReadWatermarkAsync(client, stopping);
         SortedDictionary<string, string> pairs = new(StringComparer.Ordinal);
         ulong revision = 0;
         await foreach (RangeResponse page in client.Kv.IterateAsync(
-            new RangeRequest { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast }, stopping))
+            new RangeRequest { Table = Table, Key = KeyRange.First, RangeEnd = KeyRange.AfterLast }, stopping))
         {
             revision = page.Header.Revision;
             foreach (KeyValue pair in page.Kvs)
                 pairs[pair.Key.ToStringUtf8()] = pair.Value.ToStringUtf8();
         }
 
-        await UpdateAsync(watermark.TimeOf(revision), isNew: true);
+        await UpdateAsync(watermark.GetFreshAsOf(revision), hasChanged: true);
         CreateWatch request =
-            new() { Table = Table, Key = Keys.First, RangeEnd = Keys.AfterLast, StartRevision = revision + 1, Progress = true };
+            new() { Table = Table, Key = KeyRange.First, RangeEnd = KeyRange.AfterLast, StartRevision = revision + 1, Progress = true };
         await foreach (WatchResponse message in client.Kv.WatchAsync(request, stopping))
         {
             foreach (WatchEvent change in message.Events)
@@ -137,22 +137,23 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             if (message.More)
                 continue;
             revision = message.Header.Revision;
-            DateTimeOffset? currentAt = watermark.TimeOf(revision) ?? Status.CurrentAt;
+            DateTimeOffset? currentAt = watermark.GetFreshAsOf(revision) ?? Status.CurrentAt;
             if (message.Events.Count == 0)
                 watermark = await ReadWatermarkAsync(client, stopping);
-            await UpdateAsync(watermark.TimeOf(revision) ?? currentAt, isNew: message.Events.Count > 0);
+            await UpdateAsync(watermark.GetFreshAsOf(revision) ?? currentAt, hasChanged: message.Events.Count > 0);
         }
 
-        // Report an acceptance or rejection to the site only if the revision changed our settings (isNew). Otherwise, settings that were
-        // already invalid would make us reject a release of unrelated keys.
-        async Task UpdateAsync(DateTimeOffset? currentAt, bool isNew)
+        // Report an acceptance or rejection to the site only if the revision changed our settings (hasChanged). Otherwise, settings that
+        // were already invalid would make us reject a release of unrelated keys.
+        async Task UpdateAsync(DateTimeOffset? currentAt, bool hasChanged)
         {
             string? rejection = await TryPublishAsync(pairs, revision, currentAt);
-            if (isNew)
-                _acknowledger.Note(revision, rejection);
+            if (hasChanged)
+                _acknowledger.RecordVerdict(revision, rejection);
             string? failure = await _acknowledger.SendAsync(client, stopping);
             if (rejection is not null)
-                Report($"newer settings were rejected: {rejection}" + (failure is null ? "" : $" (could not tell the site: {failure})"));
+                ReportProblem(
+                    $"newer settings were rejected: {rejection}" + (failure is null ? "" : $" (could not tell the site: {failure})"));
         }
     }
 
@@ -160,26 +161,30 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// Sends a small read to learn how stale the node's data is. The watch cannot show this, because it stays open even if the node's site
     /// is cut off.
     /// </summary>
-    private async Task<Watermark> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
+    private async Task<RevisionFreshness> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
     {
-        DateTimeOffset asked = options.Client.Clock.GetUtcNow();
+        DateTimeOffset requestedAt = options.Client.Clock.GetUtcNow();
         _staleness = null;
-        RangeResponse answer = await client.Kv.RangeAsync(new RangeRequest { Table = Table, Key = Keys.First, CountOnly = true }, stopping);
-        return new Watermark(answer.Header.Revision, asked - _staleness);
+        RangeResponse response =
+            await client.Kv.RangeAsync(new RangeRequest { Table = Table, Key = KeyRange.First, CountOnly = true }, stopping);
+        return new RevisionFreshness(response.Header.Revision, requestedAt - _staleness);
     }
 
     /// <summary>Tries to apply new settings. If they are accepted, also updates the status and the cache file.</summary>
     /// <returns>Why the settings were rejected, or null if they were accepted.</returns>
     private async Task<string?> TryPublishAsync(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
-        RegattaConfigurationStatus next = new(options.Table, (long)revision, currentAt, Problem: null);
-        if (await TryApplyAsync(pairs, next) is { } reason)
+        RegattaConfigurationStatus newStatus = new(options.Table, (long)revision, currentAt, Problem: null);
+        if (await TryApplyAsync(pairs, newStatus) is { } reason)
             return reason;
 
-        Status = next with { Problem = Save(new ConfigurationCopy(options.Table, options.Prefix, next.Revision, currentAt, new(Data))) };
-        Report(Status.Problem);
+        Status = newStatus with
+        {
+            Problem = SaveCache(new CachedConfiguration(options.Table, options.Prefix, newStatus.Revision, currentAt, new(Data))),
+        };
+        ReportProblem(Status.Problem);
         if (!_stopping.IsCancellationRequested)
-            _hasRead.Set();
+            _initialLoadDone.Set();
         return null;
     }
 
@@ -188,12 +193,12 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// callbacks throws.
     /// </summary>
     /// <returns>Why the new settings were rejected, or null if they were accepted.</returns>
-    private async Task<string?> TryApplyAsync(SortedDictionary<string, string> pairs, RegattaConfigurationStatus next)
+    private async Task<string?> TryApplyAsync(SortedDictionary<string, string> pairs, RegattaConfigurationStatus newStatus)
     {
         Dictionary<string, string?> values;
         try
         {
-            values = Settings.Of(pairs, options.Prefix);
+            values = SettingsParser.FromPairs(pairs, options.Prefix);
             await ValidateAsync(values);
         }
         catch (Exception e)
@@ -204,19 +209,19 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 
         // If a change callback has already thrown on these same values, reject them right away. Trying again would briefly expose the bad
         // values to the application.
-        if (_refused is { } refused && AreEqual(refused.Values, values))
-            return refused.Reason;
-        _refused = null;
+        if (_lastRejection is { } rejection && AreEqual(rejection.Values, values))
+            return rejection.Reason;
+        _lastRejection = null;
         if (AreEqual(Data, values))
             return null;
         (IDictionary<string, string?>, RegattaConfigurationStatus) lastGood = (Data, Status);
-        (Data, Status) = (values, next);
-        if (TellListeners() is not { } refusal)
+        (Data, Status) = (values, newStatus);
+        if (NotifyListeners() is not { } error)
             return null;
         (Data, Status) = lastGood;
-        _refused = (values, refusal);
-        _ = TellListeners();
-        return refusal;
+        _lastRejection = (values, error);
+        _ = NotifyListeners();
+        return error;
     }
 
     /// <summary>Runs the validators on the configuration that the application would have with these values.</summary>
@@ -227,17 +232,18 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         MemoryConfigurationProvider candidate = new(new MemoryConfigurationSource { InitialData = values });
         // Add this provider explicitly, because the configuration root does not list it during the first load.
         IEnumerable<IConfigurationProvider> sources = (root?.Providers ?? []).Union([this]);
-        using ConfigurationRoot preview = new([.. sources.Select(source => new BorrowedProvider(source == this ? candidate : source))]);
+        using ConfigurationRoot preview =
+            new([.. sources.Select(source => new NonOwningConfigurationProvider(source == this ? candidate : source))]);
         foreach (Func<IConfiguration, Task> validate in options.Validators)
             await validate(preview);
     }
 
-    private void Report(string? problem)
+    private void ReportProblem(string? problem)
     {
         Status = Status with { Problem = problem };
-        if (problem == _reported)
+        if (problem == _lastReportedProblem)
             return;
-        _reported = problem;
+        _lastReportedProblem = problem;
         try
         {
             options.ProblemChanged?.Invoke(Status);
@@ -253,7 +259,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// This method catches the exception, so that a corrected value can still be loaded later.
     /// </summary>
     /// <returns>The exception's message, or null if no callback threw.</returns>
-    private string? TellListeners()
+    private string? NotifyListeners()
     {
         try
         {
@@ -267,15 +273,16 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     }
 
     /// <returns>An error message if the cache file could not be written; otherwise null.</returns>
-    private string? Save(ConfigurationCopy copy)
+    private string? SaveCache(CachedConfiguration cached)
     {
         if (options.CopyFile is not { } file
-            || (_saved is not null && AreEqual(_saved.Values, copy.Values) && !IsMuchLater(copy.CurrentAt, _saved.CurrentAt)))
+            || (_cacheFileContent is not null && AreEqual(_cacheFileContent.Values, cached.Values)
+                && !IsCacheRewriteDue(cached.CurrentAt, _cacheFileContent.CurrentAt)))
             return null;
         try
         {
-            copy.Write(file);
-            _saved = copy;
+            cached.Write(file);
+            _cacheFileContent = cached;
             return null;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -284,19 +291,19 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
     }
 
-    private static bool IsMuchLater(DateTimeOffset? time, DateTimeOffset? before) =>
-        time - (before ?? DateTimeOffset.MinValue) >= CopyInterval;
+    private static bool IsCacheRewriteDue(DateTimeOffset? time, DateTimeOffset? savedAt) =>
+        time - (savedAt ?? DateTimeOffset.MinValue) >= CacheFileRewriteInterval;
 
-    private static bool AreEqual(IDictionary<string, string?> one, Dictionary<string, string?> other) =>
-        one.Count == other.Count && other.All(value => one.TryGetValue(value.Key, out string? same) && same == value.Value);
+    private static bool AreEqual(IDictionary<string, string?> left, Dictionary<string, string?> right) =>
+        left.Count == right.Count && right.All(value => left.TryGetValue(value.Key, out string? leftValue) && leftValue == value.Value);
 
     /// <summary>
     /// Says how fresh a revision is: <paramref name="Revision"/> includes all writes acknowledged before <paramref name="Time"/>.
     /// </summary>
     /// <param name="Time">Null if the node does not know how stale its data is.</param>
-    private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
+    private readonly record struct RevisionFreshness(ulong Revision, DateTimeOffset? Time)
     {
         /// <summary>Returns the time as of which the given revision is known to be up to date, or null if that is unknown.</summary>
-        public DateTimeOffset? TimeOf(ulong revision) => revision >= Revision ? Time : null;
+        public DateTimeOffset? GetFreshAsOf(ulong revision) => revision >= Revision ? Time : null;
     }
 }

@@ -11,18 +11,18 @@ public static class RegattaHealthCheckExtensions
     public static IHealthChecksBuilder AddRegatta(this IHealthChecksBuilder builder, string name = "regatta")
     {
         ArgumentNullException.ThrowIfNull(builder);
-        return builder.AddCheck<SiteCheck>(name);
+        return builder.AddCheck<SiteHealthCheck>(name);
     }
 
     /// <summary>Reports healthy if any of the client's endpoints answers a request for the member list.</summary>
-    private sealed class SiteCheck(RegattaClient client) : IHealthCheck
+    private sealed class SiteHealthCheck(RegattaClient client) : IHealthCheck
     {
         public async Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default)
         {
             try
             {
-                MemberListResponse site = await client.Cluster.MembersAsync(cancellationToken);
-                return HealthCheckResult.Healthy($"site {site.Cluster} answers");
+                MemberListResponse response = await client.Cluster.MembersAsync(cancellationToken);
+                return HealthCheckResult.Healthy($"site {response.Cluster} answers");
             }
             catch (RegattaException e)
             {

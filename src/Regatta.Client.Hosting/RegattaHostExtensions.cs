@@ -20,14 +20,15 @@ public static class RegattaHostExtensions
     {
         ArgumentNullException.ThrowIfNull(builder);
         ArgumentNullException.ThrowIfNull(configure);
-        SettingsMonitor monitor = new();
+        SettingsHealthMonitor monitor = new();
         builder.Configuration.AddRegatta(options =>
         {
             configure(options);
             options.ProblemChanged += monitor.Report;
             builder.Services.AddHealthChecks().AddCheck($"regatta-settings:{options.Table}/{options.Prefix}", monitor);
         });
-        builder.Services.AddSingleton<IHostedService>(services => monitor.LogTo(services.GetRequiredService<ILogger<SettingsMonitor>>()));
+        builder.Services.AddSingleton<IHostedService>(
+            services => monitor.AttachLogger(services.GetRequiredService<ILogger<SettingsHealthMonitor>>()));
         return builder;
     }
 }

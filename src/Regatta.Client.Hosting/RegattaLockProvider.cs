@@ -11,10 +11,10 @@ namespace Regatta.Client.Hosting;
 /// <param name="ttl">The TTL of a lock's lease in seconds, at least 2: the lock of a crashed holder is released after this time.</param>
 public sealed class RegattaLockProvider(RegattaClient client, string table, long ttl = 30) : IDistributedLockProvider
 {
-    public IDistributedLock CreateLock(string name) => new TableLock(client, table, name, ttl);
+    public IDistributedLock CreateLock(string name) => new NamedDistributedLock(client, table, name, ttl);
 
     /// <summary>A named distributed lock in a table; creating this object does not acquire it.</summary>
-    private sealed class TableLock(RegattaClient client, string table, string name, long ttl) : IDistributedLock
+    private sealed class NamedDistributedLock(RegattaClient client, string table, string name, long ttl) : IDistributedLock
     {
         public string Name => name;
 
@@ -22,9 +22,9 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
             TimeSpan timeout = default, CancellationToken cancellationToken = default)
         {
             // Enforce a minimum timeout, because acquiring even a free lock takes network round trips.
-            TimeSpan wait = timeout < ShortestWait && timeout != Timeout.InfiniteTimeSpan ? ShortestWait : timeout;
-            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } held
-                ? new Handle(held)
+            TimeSpan wait = timeout < MinAcquireTimeout && timeout != Timeout.InfiniteTimeSpan ? MinAcquireTimeout : timeout;
+            return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } heldLock
+                ? new LockHandle(heldLock)
                 : null;
         }
 
@@ -34,28 +34,28 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
                 ?? throw new TimeoutException($"timed out waiting for the lock {name}");
 
         public IDistributedSynchronizationHandle? TryAcquire(TimeSpan timeout = default, CancellationToken cancellationToken = default) =>
-            Wait(() => TryAcquireAsync(timeout, cancellationToken).AsTask());
+            RunBlocking(() => TryAcquireAsync(timeout, cancellationToken).AsTask());
 
         public IDistributedSynchronizationHandle Acquire(TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
-            Wait(() => AcquireAsync(timeout, cancellationToken).AsTask());
+            RunBlocking(() => AcquireAsync(timeout, cancellationToken).AsTask());
     }
 
-    private static readonly TimeSpan ShortestWait = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MinAcquireTimeout = TimeSpan.FromSeconds(1);
 
     [SuppressMessage("Usage", "VSTHRD002", Justification = "The interface has calls that block.")]
     [SuppressMessage("ApiDesign", "RS0030", Justification = "As above.")]
-    private static T Wait<T>(Func<Task<T>> call) => Task.Run(call).GetAwaiter().GetResult();
+    private static T RunBlocking<T>(Func<Task<T>> call) => Task.Run(call).GetAwaiter().GetResult();
 
     /// <summary>An acquired lock. Disposing releases it.</summary>
-    private sealed class Handle(HeldLock held) : IDistributedSynchronizationHandle
+    private sealed class LockHandle(HeldLock heldLock) : IDistributedSynchronizationHandle
     {
-        public CancellationToken HandleLostToken => held.Lost;
+        public CancellationToken HandleLostToken => heldLock.Lost;
 
-        public ValueTask DisposeAsync() => held.DisposeAsync();
+        public ValueTask DisposeAsync() => heldLock.DisposeAsync();
 
-        public void Dispose() => Wait(async () =>
+        public void Dispose() => RunBlocking(async () =>
         {
-            await held.DisposeAsync();
+            await heldLock.DisposeAsync();
             return true;
         });
     }

@@ -17,13 +17,13 @@ public static class RegattaServiceExtensions
         ArgumentNullException.ThrowIfNull(services);
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(tables);
-        string[] all = tables.Length > 0 ? tables : ["default"];
+        string[] tableNames = tables.Length > 0 ? tables : ["default"];
         services.AddSingleton(_ => new RegattaClient(options));
-        services.AddSingleton(provider => provider.GetRequiredService<RegattaClient>().Table(all[0]));
-        foreach (string table in all)
+        services.AddSingleton(provider => provider.GetRequiredService<RegattaClient>().Table(tableNames[0]));
+        foreach (string table in tableNames)
             services.AddKeyedSingleton(table, (provider, _) => provider.GetRequiredService<RegattaClient>().Table(table));
         services.AddSingleton<IDistributedLockProvider>(
-            provider => new RegattaLockProvider(provider.GetRequiredService<RegattaClient>(), all[0]));
+            provider => new RegattaLockProvider(provider.GetRequiredService<RegattaClient>(), tableNames[0]));
         return services;
     }
 }

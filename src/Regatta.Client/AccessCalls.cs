@@ -8,9 +8,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class AccessCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal AccessCalls(CallRunner runner) => _runner = runner;
+    internal AccessCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Adds an access rule, or replaces the rights of an existing rule with the same identity, tables and prefix.</summary>
     public Task<AccessChanged> GrantAsync(AccessRule rule, CancellationToken token) =>
@@ -59,9 +59,9 @@ public sealed class AccessCalls
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(ttl, TimeSpan.FromMilliseconds(1));
         CreateTokenRequest request = new() { Who = who, TtlMs = (ulong)ttl.TotalMilliseconds };
-        CreateTokenResponse created =
+        CreateTokenResponse response =
             await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(request, options), token);
-        return created.ExpiryMs != 0 ? created.Token : throw new RegattaException(
+        return response.ExpiryMs != 0 ? response.Token : throw new RegattaException(
             FailureKind.Refused, StatusCode.FailedPrecondition,
             "the node runs an older version, and created a permanent token, which is not shown", "upgrade all nodes first");
     }

@@ -14,20 +14,20 @@ public sealed class BackupCalls
     private const int MaxPageRecords = 2048;
 
     /// <summary>An upper bound on the tags and lengths around a record's key and value.</summary>
-    private const int RecordOverhead = 16;
+    private const int RecordOverheadBytes = 16;
 
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal BackupCalls(CallRunner runner) => _runner = runner;
+    internal BackupCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Asks the node to take a snapshot of a table, and returns a handle for downloading it.</summary>
     public async Task<CopiedTable> CopyAsync(string table, CancellationToken token)
     {
-        DuplexCall<CopyRequest, CopyResponse> call = _runner.Duplex(
+        DuplexCall<CopyRequest, CopyResponse> call = _runner.OpenDuplex(
             (invoker, options) => new Backup.BackupClient(invoker).Copy(options), isWrite: false, token);
         try
         {
-            return new CopiedTable(call, (await call.AskAsync(new CopyRequest { Table = table }, token)).Files);
+            return new CopiedTable(call, (await call.SendAndReceiveAsync(new CopyRequest { Table = table }, token)).Files);
         }
         catch
         {
@@ -41,13 +41,14 @@ public sealed class BackupCalls
     public async Task<RestoredTable> RestoreAsync(
         RestoreTable table, Func<FilePart, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken token)
     {
-        using DuplexCall<RestoreRequest, RestoreResponse> call = _runner.Duplex(
+        using DuplexCall<RestoreRequest, RestoreResponse> call = _runner.OpenDuplex(
             (invoker, options) => new Backup.BackupClient(invoker).Restore(options), isWrite: !table.DryRun, token);
-        RestoreResponse reply = await call.AskAsync(new RestoreRequest { Table = table }, token);
+        RestoreResponse reply = await call.SendAndReceiveAsync(new RestoreRequest { Table = table }, token);
         while (reply.Part is { } part)
         {
             ReadOnlyMemory<byte> data = await read(part, token);
-            reply = await call.AskAsync(new RestoreRequest { Data = Google.Protobuf.UnsafeByteOperations.UnsafeWrap(data) }, token);
+            reply =
+                await call.SendAndReceiveAsync(new RestoreRequest { Data = Google.Protobuf.UnsafeByteOperations.UnsafeWrap(data) }, token);
         }
 
         return reply.Restored;
@@ -62,12 +63,12 @@ public sealed class BackupCalls
     {
         for (int attempt = 1; ; attempt++)
         {
-            using DuplexCall<ReplaceRequest, ReplaceResponse> call = _runner.Duplex(
+            using DuplexCall<ReplaceRequest, ReplaceResponse> call = _runner.OpenDuplex(
                 (invoker, options) => new Backup.BackupClient(invoker).Replace(options), isWrite: false, token);
             ReplaceResponse limits;
             try
             {
-                limits = await call.AskAsync(new ReplaceRequest { Table = table }, token);
+                limits = await call.SendAndReceiveAsync(new ReplaceRequest { Table = table }, token);
             }
             catch (RegattaException e) when (e.Kind == FailureKind.Unreachable && attempt < _runner.EndpointCount)
             {
@@ -76,7 +77,7 @@ public sealed class BackupCalls
 
             await SendAsync(call, records, Math.Min(MaxPageBytes, limits.MaxKeyBytes + limits.MaxValueBytes), token);
             call.IsWrite = !table.DryRun;
-            return await call.AskAsync(new ReplaceRequest { Last = true }, token);
+            return await call.SendAndReceiveAsync(new ReplaceRequest { Last = true }, token);
         }
     }
 
@@ -86,7 +87,7 @@ public sealed class BackupCalls
         (ReplaceRequest page, long pageBytes) = (new(), 0);
         await foreach (ReplaceRecord record in records.WithCancellation(token))
         {
-            long bytes = (long)record.Key.Length + record.Value.Length + RecordOverhead;
+            long bytes = (long)record.Key.Length + record.Value.Length + RecordOverheadBytes;
             if (pageBytes > 0 && (pageBytes + bytes > maxBytes || page.Records.Count == MaxPageRecords))
             {
                 await call.SendAsync(page, token);
@@ -125,7 +126,7 @@ public sealed class CopiedTable : IDisposable
 
     /// <summary>Downloads the given part of one of the snapshot's files.</summary>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken token) =>
-        (await _call.AskAsync(new CopyRequest { Part = part }, token)).Data.Memory;
+        (await _call.SendAndReceiveAsync(new CopyRequest { Part = part }, token)).Data.Memory;
 
     public void Dispose() => _call.Dispose();
 }

@@ -12,95 +12,95 @@ namespace Regatta.Client;
 /// </summary>
 internal sealed class CallTelemetry : Interceptor, IDisposable
 {
-    private readonly long _began = Stopwatch.GetTimestamp();
+    private readonly long _startedAt = Stopwatch.GetTimestamp();
     private TagList _tags = new() { { "db.system.name", "regatta" } };
-    private Uri? _node;
+    private Uri? _nodeAddress;
     private Activity? _span;
-    private bool _hasBegun;
+    private bool _hasStarted;
 
     /// <summary>Starts recording a call. Returns null if no telemetry listener is attached.</summary>
     public static CallTelemetry? Begin() =>
-        ClientTelemetry.Duration.Enabled || ClientTelemetry.Source.HasListeners() ? new CallTelemetry() : null;
+        ClientTelemetry.CallDuration.Enabled || ClientTelemetry.Source.HasListeners() ? new CallTelemetry() : null;
 
     /// <summary>Returns an invoker that sends the next attempt to the given node and traces it.</summary>
-    public CallInvoker Through(ChannelRoute node)
+    public CallInvoker GetInvoker(ChannelRoute node)
     {
-        _node = node.Address;
+        _nodeAddress = node.Address;
         return node.Invoker.Intercept(this);
     }
 
     public override AsyncUnaryCall<TResponse> AsyncUnaryCall<TRequest, TResponse>(
         TRequest request, ClientInterceptorContext<TRequest, TResponse> context,
         AsyncUnaryCallContinuation<TRequest, TResponse> continuation) =>
-        continuation(request, Traced(request, context));
+        continuation(request, WithTraceContext(request, context));
 
     public override AsyncServerStreamingCall<TResponse> AsyncServerStreamingCall<TRequest, TResponse>(
         TRequest request, ClientInterceptorContext<TRequest, TResponse> context,
         AsyncServerStreamingCallContinuation<TRequest, TResponse> continuation) =>
-        continuation(request, Traced(request, context));
+        continuation(request, WithTraceContext(request, context));
 
     /// <summary>Adds a span event that says that a node failed and the client is moving to the next one.</summary>
-    public void NoteFailover(ChannelRoute from, RpcException why) =>
-        _span?.AddEvent(new ActivityEvent("failover", tags: new ActivityTagsCollection(ClientTelemetry.FailedNode(from, why))));
+    public void RecordFailover(ChannelRoute from, RpcException cause) =>
+        _span?.AddEvent(new ActivityEvent("failover", tags: new ActivityTagsCollection(ClientTelemetry.GetFailoverTags(from, cause))));
 
     /// <summary>Awaits one step of the call, and records the error if it fails.</summary>
-    public async Task<T> NoteAsync<T>(Task<T> part)
+    public async Task<T> AwaitAndRecordErrorAsync<T>(Task<T> step)
     {
         try
         {
-            return await part;
+            return await step;
         }
         catch (Exception e)
         {
-            Fail(e);
+            RecordError(e);
             throw;
         }
     }
 
-    /// <summary>Awaits the whole call, records any error like <see cref="NoteAsync"/>, and ends the span.</summary>
-    public async Task<T> EndAsync<T>(Task<T> call)
+    /// <summary>Awaits the whole call, records any error like <see cref="AwaitAndRecordErrorAsync"/>, and ends the span.</summary>
+    public async Task<T> AwaitAndEndSpanAsync<T>(Task<T> call)
     {
         using (this)
-            return await NoteAsync(call);
+            return await AwaitAndRecordErrorAsync(call);
     }
 
     /// <summary>Ends the span and records the call's duration.</summary>
     public void Dispose()
     {
-        if (_node is { } node)
+        if (_nodeAddress is { } node)
         {
             // Tag the call with the last node that was tried.
-            Add("server.address", node.IdnHost);
-            Add("server.port", node.Port);
+            AddTag("server.address", node.IdnHost);
+            AddTag("server.port", node.Port);
         }
 
         _span?.Dispose();
-        ClientTelemetry.Duration.Record(Stopwatch.GetElapsedTime(_began).TotalSeconds, _tags);
+        ClientTelemetry.CallDuration.Record(Stopwatch.GetElapsedTime(_startedAt).TotalSeconds, _tags);
     }
 
     /// <summary>
     /// Adds the trace context to an attempt's headers, so that the node's spans become children of this call's span. The first attempt
     /// starts the span.
     /// </summary>
-    private ClientInterceptorContext<TRequest, TResponse> Traced<TRequest, TResponse>(
+    private ClientInterceptorContext<TRequest, TResponse> WithTraceContext<TRequest, TResponse>(
         TRequest request, ClientInterceptorContext<TRequest, TResponse> context)
         where TRequest : class
         where TResponse : class
     {
-        if (!_hasBegun)
-            Begin($"{context.Method.ServiceName[(context.Method.ServiceName.LastIndexOf('.') + 1)..]}.{context.Method.Name}",
-                TableOf(request));
-        _hasBegun = true;
+        if (!_hasStarted)
+            StartSpan($"{context.Method.ServiceName[(context.Method.ServiceName.LastIndexOf('.') + 1)..]}.{context.Method.Name}",
+                GetTableName(request));
+        _hasStarted = true;
         if (_span is null)
             return context;
         // Send this span's ID explicitly. HttpClient would send the ID of its own span, which breaks the trace unless the application
         // collects HttpClient's spans too.
         Metadata headers = [.. context.Options.Headers ?? []];
-        DistributedContextPropagator.Current.Inject(_span, headers, static (all, name, value) => ((Metadata)all!).Add(name, value));
+        DistributedContextPropagator.Current.Inject(_span, headers, static (carrier, name, value) => ((Metadata)carrier!).Add(name, value));
         return new ClientInterceptorContext<TRequest, TResponse>(context.Method, context.Host, context.Options.WithHeaders(headers));
     }
 
-    private void Begin(string operation, string? table)
+    private void StartSpan(string operation, string? table)
     {
         _tags.Add("db.operation.name", operation);
         if (table is not null)
@@ -110,32 +110,32 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
             table is null ? operation : $"{operation} {table}", ActivityKind.Client, parentContext: default, _tags);
     }
 
-    private void Fail(Exception error)
+    private void RecordError(Exception error)
     {
         string type = error switch
         {
-            RegattaException refused => ClientTelemetry.StatusName(refused.Status),
-            OperationCanceledException => ClientTelemetry.StatusName(StatusCode.Cancelled),
+            RegattaException failure => ClientTelemetry.GetStatusName(failure.Status),
+            OperationCanceledException => ClientTelemetry.GetStatusName(StatusCode.Cancelled),
             _ => error.GetType().FullName!,
         };
-        Add("error.type", type);
+        AddTag("error.type", type);
         if (error is RegattaException { Kind: var kind })
         {
-            Add("db.response.status_code", type);
-            Add("regatta.failure", kind.ToString());
+            AddTag("db.response.status_code", type);
+            AddTag("regatta.failure", kind.ToString());
         }
 
         _span?.SetStatus(ActivityStatusCode.Error, error.Message);
     }
 
-    private void Add(string name, object value)
+    private void AddTag(string name, object value)
     {
         _tags.Add(name, value);
         _span?.SetTag(name, value);
     }
 
     /// <summary>The field <c>table</c> of a request, if it has one.</summary>
-    private static string? TableOf(object request) =>
+    private static string? GetTableName(object request) =>
         (request as IMessage)?.Descriptor.FindFieldByName("table")?.Accessor.GetValue((IMessage)request) switch
         {
             ByteString { Length: > 0 } name => name.ToStringUtf8(),

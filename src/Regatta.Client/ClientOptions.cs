@@ -95,10 +95,11 @@ public sealed record ClientOptions
     public static ClientOptions Of(string endpoints)
     {
         ArgumentNullException.ThrowIfNull(endpoints);
-        List<Endpoint> all = [];
+        List<Endpoint> parsedEndpoints = [];
         foreach (string text in endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
-            all.Add(Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
-        return all.Count > 0 ? new ClientOptions { Endpoints = all } : throw new FormatException(
+            parsedEndpoints.Add(
+                Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
+        return parsedEndpoints.Count > 0 ? new ClientOptions { Endpoints = parsedEndpoints } : throw new FormatException(
             "the list of endpoints is empty; give the address (HOST:PORT) of at least one node");
     }
 }

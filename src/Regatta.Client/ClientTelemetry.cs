@@ -18,14 +18,14 @@ internal static class ClientTelemetry
 
     public static readonly ActivitySource Source = new(Name);
 
-    public static readonly Histogram<double> Duration = Meter.CreateHistogram(
+    public static readonly Histogram<double> CallDuration = Meter.CreateHistogram(
         "db.client.operation.duration",
         "s",
         "Duration of calls, over all nodes that were tried.",
         tags: null,
         new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10] });
 
-    public static readonly Histogram<double> Staleness = Meter.CreateHistogram(
+    public static readonly Histogram<double> ReadStaleness = Meter.CreateHistogram(
         "regatta.client.read.staleness",
         "s",
         "Upper bound of the age of answers to reads.",
@@ -38,26 +38,27 @@ internal static class ClientTelemetry
     /// <summary>
     /// The number of active watches. Maintained even without a metrics listener, so that one attached later sees the right value.
     /// </summary>
-    private static long _watches;
+    private static long _activeWatchCount;
 
     static ClientTelemetry() => Meter.CreateObservableUpDownCounter(
-        "regatta.client.watches", static () => Volatile.Read(ref _watches), "{watch}", "Watches under way.");
+        "regatta.client.watches", static () => Volatile.Read(ref _activeWatchCount), "{watch}", "Watches under way.");
 
-    /// <param name="change">1 when a watch begins, -1 when it ends.</param>
-    public static void CountWatch(int change) => Interlocked.Add(ref _watches, change);
+    /// <param name="delta">1 when a watch begins, -1 when it ends.</param>
+    public static void AddActiveWatches(int delta) => Interlocked.Add(ref _activeWatchCount, delta);
 
-    public static void CountFailover(ChannelRoute from, RpcException why)
+    public static void RecordFailover(ChannelRoute from, RpcException cause)
     {
         if (Failovers.Enabled)
-            Failovers.Add(1, FailedNode(from, why));
+            Failovers.Add(1, GetFailoverTags(from, cause));
     }
 
-    public static TagList FailedNode(ChannelRoute node, RpcException why) =>
+    public static TagList GetFailoverTags(ChannelRoute node, RpcException cause) =>
         new()
         {
-            { "server.address", node.Address.IdnHost }, { "server.port", node.Address.Port }, { "error.type", StatusName(why.StatusCode) },
+            { "server.address", node.Address.IdnHost }, { "server.port", node.Address.Port },
+            { "error.type", GetStatusName(cause.StatusCode) },
         };
 
     /// <summary>Returns the status code's name in the gRPC specification, such as DEADLINE_EXCEEDED.</summary>
-    public static string StatusName(StatusCode status) => JsonNamingPolicy.SnakeCaseUpper.ConvertName(status.ToString());
+    public static string GetStatusName(StatusCode status) => JsonNamingPolicy.SnakeCaseUpper.ConvertName(status.ToString());
 }

@@ -8,9 +8,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class ClusterCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal ClusterCalls(CallRunner runner) => _runner = runner;
+    internal ClusterCalls(FailoverCallRunner runner) => _runner = runner;
 
     public Task<MemberListResponse> MembersAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).MemberListAsync(new(), options), token);
@@ -22,7 +22,7 @@ public sealed class ClusterCalls
         _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(new() { Config = config }, options), token);
 
     /// <summary>Gets the status of the node that answers, with its settings, metrics and recent log.</summary>
-    internal Task<StatusResponse> DiagnosticsAsync(CancellationToken token)
+    internal Task<StatusResponse> GetDiagnosticsAsync(CancellationToken token)
     {
         StatusRequest request = new() { Config = true, Diagnostics = true };
         return _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(request, options), token);

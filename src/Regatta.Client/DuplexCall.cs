@@ -5,11 +5,11 @@ namespace Regatta.Client;
 /// <summary>
 /// Wraps a bidirectional gRPC stream on which the client sends one request at a time. Not thread-safe.
 /// </summary>
-/// <param name="failed">
+/// <param name="handleError">
 /// Converts a gRPC error to the exception to throw. If the node is at fault, it also switches the client to another endpoint.
 /// </param>
 internal sealed class DuplexCall<TRequest, TReply>(
-    AsyncDuplexStreamingCall<TRequest, TReply> call, bool isWrite, Func<RpcException, bool, CancellationToken, Exception> failed)
+    AsyncDuplexStreamingCall<TRequest, TReply> call, bool isWrite, Func<RpcException, bool, CancellationToken, Exception> handleError)
     : IDisposable
     where TReply : class
 {
@@ -29,7 +29,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
 
     /// <summary>Sends a request and waits for the next message.</summary>
     /// <exception cref="RegattaException">The node refused the request, or cannot be reached.</exception>
-    public async Task<TReply> AskAsync(TRequest request, CancellationToken token)
+    public async Task<TReply> SendAndReceiveAsync(TRequest request, CancellationToken token)
     {
         await TrySendAsync(request, token);
         return await ReceiveAsync(token);
@@ -59,7 +59,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
         }
         catch (RpcException e)
         {
-            throw failed(e, IsWrite, token);
+            throw handleError(e, IsWrite, token);
         }
     }
 

@@ -9,11 +9,11 @@ namespace Regatta.Client;
 /// <param name="Port">1 to 65535.</param>
 public sealed record Endpoint(string Host, int Port)
 {
-    private const string Allowed = "HOST:PORT, http://HOST:PORT or https://HOST:PORT, such as 127.0.0.1:8443";
+    private const string SyntaxHint = "HOST:PORT, http://HOST:PORT or https://HOST:PORT, such as 127.0.0.1:8443";
 
-    private const string Secure = "https://";
+    private const string HttpsPrefix = "https://";
 
-    private const string Insecure = "http://";
+    private const string HttpPrefix = "http://";
 
     /// <summary>Whether to use TLS. If null, TLS is used when <see cref="ClientOptions.Certificates"/> is set.</summary>
     public bool? UsesTls { get; init; }
@@ -27,16 +27,16 @@ public sealed record Endpoint(string Host, int Port)
     {
         endpoint = null;
         ReadOnlySpan<char> rest = text.AsSpan().Trim().TrimEnd('/');
-        bool? usesTls = rest.StartsWith(Secure, StringComparison.OrdinalIgnoreCase) ? true
-            : rest.StartsWith(Insecure, StringComparison.OrdinalIgnoreCase) ? false
+        bool? usesTls = rest.StartsWith(HttpsPrefix, StringComparison.OrdinalIgnoreCase) ? true
+            : rest.StartsWith(HttpPrefix, StringComparison.OrdinalIgnoreCase) ? false
             : null;
-        rest = rest[(usesTls switch { true => Secure.Length, false => Insecure.Length, null => 0 })..];
+        rest = rest[(usesTls switch { true => HttpsPrefix.Length, false => HttpPrefix.Length, null => 0 })..];
         error = null;
         int colon = rest.LastIndexOf(':');
         if (colon <= 0 || !int.TryParse(rest[(colon + 1)..], NumberStyles.None, CultureInfo.InvariantCulture, out int port)
             || port is 0 or > 65535
-            || HostOf(rest[..colon]) is not { } host)
-            error = $"\"{text}\" is not an endpoint; write {Allowed}";
+            || ParseHost(rest[..colon]) is not { } host)
+            error = $"\"{text}\" is not an endpoint; write {SyntaxHint}";
         else if (IPAddress.TryParse(host, out IPAddress? ip) && (ip.Equals(IPAddress.Any) || ip.Equals(IPAddress.IPv6Any)))
             error = $"\"{text}\" is a listen address; use an address of the node's machine, such as 127.0.0.1:{port}";
         else
@@ -44,10 +44,10 @@ public sealed record Endpoint(string Host, int Port)
         return endpoint is not null;
     }
 
-    internal Uri Url(bool hasCertificates) =>
+    internal Uri ToUri(bool hasCertificates) =>
         new UriBuilder(UsesTls ?? hasCertificates ? Uri.UriSchemeHttps : Uri.UriSchemeHttp, Host, Port).Uri;
 
-    private static string? HostOf(ReadOnlySpan<char> text)
+    private static string? ParseHost(ReadOnlySpan<char> text)
     {
         string host = text.ToString();
         return Uri.CheckHostName(host) switch

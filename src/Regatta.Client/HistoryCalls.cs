@@ -8,9 +8,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class HistoryCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal HistoryCalls(CallRunner runner) => _runner = runner;
+    internal HistoryCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>
     /// Lists what <see cref="RevertAsync"/> would change. Always returns at least one page, which has the response header.
@@ -20,7 +20,7 @@ public sealed class HistoryCalls
 
     /// <summary>Restores a table or key to an earlier state by writing that state as one new revision.</summary>
     public Task<RevertResponse> RevertAsync(PastState state, CancellationToken token) => _runner.WriteAsync(
-        _runner.SessionOf(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
+        _runner.GetSession(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
 
     /// <summary>Tells all sites to erase a table's history from disk. A dry run only reports where the history is still stored.</summary>
     public Task<PurgeResponse> PurgeAsync(PurgeRequest request, CancellationToken token) => request.DryRun
@@ -28,7 +28,7 @@ public sealed class HistoryCalls
         : _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
 
     /// <summary>
-    /// Gets one page of a table's revisions, newest first. To get the next page, set the request's <c>Before</c> to
+    /// Gets one page of a table's revisions, newest first. To get the next page, set the request's <c>ReportedPrevious</c> to
     /// <see cref="TableLogResponse.NextBefore"/>, which is 0 on the last page.
     /// </summary>
     public Task<TableLogResponse> LogAsync(TableLogRequest request, CancellationToken token) =>

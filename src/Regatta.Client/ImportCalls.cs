@@ -11,13 +11,13 @@ namespace Regatta.Client;
 public sealed class ImportCalls
 {
     /// <summary>The target size of one request. Keys are added to a request until it reaches this size.</summary>
-    private const int RequestBytes = 256 << 10;
+    private const int TargetRequestBytes = 256 << 10;
 
     private const int LeasesPerRequest = 1000;
 
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal ImportCalls(CallRunner runner) => _runner = runner;
+    internal ImportCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Gets the progress of a table's import with a linearizable read.</summary>
     public Task<ImportStatus> StatusAsync(string table, CancellationToken token) =>
@@ -29,7 +29,7 @@ public sealed class ImportCalls
     /// <param name="token">Cancels the import.</param>
     public Task<ImportStatus> LoadAsync(ImportLoadRequest table, IAsyncEnumerable<ImportedKey> keys, CancellationToken token) => SendAsync(
         static (invoker, options) => new Import.ImportClient(invoker).Load(options), keys,
-        (part, more) => new ImportLoadRequest(table) { Keys = { part }, More = more }, token);
+        (batch, hasMore) => new ImportLoadRequest(table) { Keys = { batch }, More = hasMore }, token);
 
     /// <summary>
     /// Applies changes from the source store to the table. The changes must make up complete, consecutive revisions. They are ignored
@@ -38,7 +38,8 @@ public sealed class ImportCalls
     public Task<ImportStatus> ApplyAsync(string table, long incarnation, IEnumerable<ImportedKey> changes, CancellationToken token) =>
         SendAsync(
             static (invoker, options) => new Import.ImportClient(invoker).Apply(options), changes.ToAsyncEnumerable(),
-            (part, more) => new ImportApplyRequest { Table = table, Incarnation = incarnation, Changes = { part }, More = more }, token);
+            (batch, hasMore) => new ImportApplyRequest { Table = table, Incarnation = incarnation, Changes = { batch }, More = hasMore },
+            token);
 
     /// <summary>Finishes the import, provided that the table is at the revision given in the request.</summary>
     /// <param name="table">The request that describes the table. Leave its leases empty.</param>
@@ -46,8 +47,8 @@ public sealed class ImportCalls
     /// <param name="token">Cancels the call.</param>
     public async Task<ImportStatus> FinishAsync(ImportFinishRequest table, IEnumerable<LeaseInfo> leases, CancellationToken token)
     {
-        foreach (LeaseInfo[] part in leases.Chunk(LeasesPerRequest))
-            await FinishAsync(new ImportFinishRequest(table) { Leases = { part }, More = true }, token);
+        foreach (LeaseInfo[] batch in leases.Chunk(LeasesPerRequest))
+            await FinishAsync(new ImportFinishRequest(table) { Leases = { batch }, More = true }, token);
         return await FinishAsync(table, token);
     }
 
@@ -56,23 +57,23 @@ public sealed class ImportCalls
 
     private async Task<ImportStatus> SendAsync<TRequest>(
         Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, ImportStatus>> open, IAsyncEnumerable<ImportedKey> keys,
-        Func<List<ImportedKey>, bool, TRequest> request, CancellationToken token)
+        Func<List<ImportedKey>, bool, TRequest> createRequest, CancellationToken token)
     {
-        using DuplexCall<TRequest, ImportStatus> call = _runner.Duplex(open, isWrite: true, token);
-        List<ImportedKey> part = [];
+        using DuplexCall<TRequest, ImportStatus> call = _runner.OpenDuplex(open, isWrite: true, token);
+        List<ImportedKey> batch = [];
         long bytes = 0;
         await foreach (ImportedKey key in keys.WithCancellation(token))
         {
-            if (bytes >= RequestBytes)
+            if (bytes >= TargetRequestBytes)
             {
-                await call.AskAsync(request(part, true), token);
-                (part, bytes) = ([], 0);
+                await call.SendAndReceiveAsync(createRequest(batch, true), token);
+                (batch, bytes) = ([], 0);
             }
 
-            part.Add(key);
+            batch.Add(key);
             bytes += key.CalculateSize();
         }
 
-        return await call.AskAsync(request(part, false), token);
+        return await call.SendAndReceiveAsync(createRequest(batch, false), token);
     }
 }

@@ -10,26 +10,27 @@ public sealed class KeptLease : IAsyncDisposable
     private const int RenewalsPerTtl = 3;
 
     // Longer TTLs are treated as 30 days, because .NET timers cannot wait for more than 49 days.
-    private const long LongestTimerSeconds = 30 * 24 * 3600;
+    private const long MaxTimerSeconds = 30 * 24 * 3600;
 
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    private readonly LeaseCalls _leases;
+    private readonly LeaseCalls _leaseCalls;
     private readonly string _table;
-    private readonly TimeSpan _interval;
+    private readonly TimeSpan _renewalInterval;
     private readonly TimeProvider _clock;
     private readonly CancellationTokenSource _stopping = new();
-    private readonly CancellationTokenSource _lost;
-    private readonly Task _renewing;
+    private readonly CancellationTokenSource _leaseLostSource;
+    private readonly Task _renewalTask;
 
-    /// <param name="asked">
+    /// <param name="requestedAt">
     /// When the grant request was sent. The TTL is counted from this time, so that the client never overestimates how long the lease lasts.
     /// </param>
-    internal KeptLease(LeaseCalls leases, string table, LeaseInfo granted, long asked, TimeProvider clock)
+    internal KeptLease(LeaseCalls leases, string table, LeaseInfo lease, long requestedAt, TimeProvider clock)
     {
-        (_leases, _table, Id, _interval, _clock) = (leases, table, granted.Id, TimeOf(granted.TtlSeconds) / RenewalsPerTtl, clock);
-        _lost = new CancellationTokenSource(Timeout.InfiniteTimeSpan, clock);
-        _renewing = RenewAsync(Extend(asked, granted));
+        (_leaseCalls, _table, Id, _renewalInterval, _clock) =
+            (leases, table, lease.Id, ToTimerDuration(lease.TtlSeconds) / RenewalsPerTtl, clock);
+        _leaseLostSource = new CancellationTokenSource(Timeout.InfiniteTimeSpan, clock);
+        _renewalTask = RunRenewalLoopAsync(ResetExpiryTimer(requestedAt, lease));
     }
 
     public long Id { get; }
@@ -37,7 +38,7 @@ public sealed class KeptLease : IAsyncDisposable
     /// <summary>
     /// A token that is cancelled when the lease can no longer be relied on: it was not renewed in time, or someone else revoked it.
     /// </summary>
-    public CancellationToken Lost => _lost.Token;
+    public CancellationToken Lost => _leaseLostSource.Token;
 
     /// <summary>Revokes the lease. If that fails, the lease expires after its TTL.</summary>
     public async ValueTask DisposeAsync()
@@ -45,13 +46,13 @@ public sealed class KeptLease : IAsyncDisposable
         if (_stopping.IsCancellationRequested)
             return;
         await _stopping.CancelAsync();
-        await _renewing;
-        if (!_lost.IsCancellationRequested)
+        await _renewalTask;
+        if (!_leaseLostSource.IsCancellationRequested)
         {
-            _lost.CancelAfter(Timeout.InfiniteTimeSpan);
+            _leaseLostSource.CancelAfter(Timeout.InfiniteTimeSpan);
             try
             {
-                await _leases.RevokeAsync(_table, Id, CancellationToken.None);
+                await _leaseCalls.RevokeAsync(_table, Id, CancellationToken.None);
             }
             catch (Exception e) when (e is RegattaException or ObjectDisposedException)
             {
@@ -63,36 +64,36 @@ public sealed class KeptLease : IAsyncDisposable
     /// <summary>
     /// Sets a timer to cancel the <c>Lost</c> token at the lease's new expiry time. The timer fires even if a renewal call hangs.
     /// </summary>
-    /// <param name="asked">When the latest grant or renewal request was sent.</param>
+    /// <param name="requestedAt">When the latest grant or renewal request was sent.</param>
     /// <returns>How long to wait before the next renewal.</returns>
-    private TimeSpan Extend(long asked, LeaseInfo lease)
+    private TimeSpan ResetExpiryTimer(long requestedAt, LeaseInfo lease)
     {
-        TimeSpan passed = _clock.GetElapsedTime(asked);
-        _lost.CancelAfter(NotNegative(TimeOf(lease.LeftSeconds) - passed));
-        return NotNegative(_interval - passed);
+        TimeSpan elapsed = _clock.GetElapsedTime(requestedAt);
+        _leaseLostSource.CancelAfter(ClampToZero(ToTimerDuration(lease.LeftSeconds) - elapsed));
+        return ClampToZero(_renewalInterval - elapsed);
     }
 
-    private async Task RenewAsync(TimeSpan pause)
+    private async Task RunRenewalLoopAsync(TimeSpan delay)
     {
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token, _lost.Token);
+        using CancellationTokenSource linkedCts = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token, _leaseLostSource.Token);
         while (true)
         {
             try
             {
-                await Task.Delay(pause, _clock, ending.Token);
-                long asked = _clock.GetTimestamp();
+                await Task.Delay(delay, _clock, linkedCts.Token);
+                long requestedAt = _clock.GetTimestamp();
                 // Time out after one renewal interval, so that there is time to try another node before the lease expires.
-                pause = Extend(asked, await _leases.RenewAsync(_table, Id, _interval, ending.Token));
+                delay = ResetExpiryTimer(requestedAt, await _leaseCalls.RenewAsync(_table, Id, _renewalInterval, linkedCts.Token));
             }
             catch (RegattaException e) when (e.Status == StatusCode.NotFound)
             {
-                _lost.CancelAfter(TimeSpan.Zero);
+                _leaseLostSource.CancelAfter(TimeSpan.Zero);
                 return;
             }
             catch (RegattaException)
             {
                 // Keep trying until the lease expires.
-                pause = AskAgain;
+                delay = RetryDelay;
             }
             catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
             {
@@ -101,9 +102,9 @@ public sealed class KeptLease : IAsyncDisposable
         }
     }
 
-    private static TimeSpan TimeOf(long seconds) => TimeSpan.FromSeconds(Math.Min(seconds, LongestTimerSeconds));
+    private static TimeSpan ToTimerDuration(long seconds) => TimeSpan.FromSeconds(Math.Min(seconds, MaxTimerSeconds));
 
-    private static TimeSpan NotNegative(TimeSpan time) => time < TimeSpan.Zero ? TimeSpan.Zero : time;
+    private static TimeSpan ClampToZero(TimeSpan time) => time < TimeSpan.Zero ? TimeSpan.Zero : time;
 }
 
 /// <summary>A distributed lock that this process has acquired. Disposing releases it.</summary>
@@ -111,7 +112,8 @@ public sealed class HeldLock : IAsyncDisposable
 {
     private readonly KeptLease _lease;
 
-    internal HeldLock(KeptLease lease, LockResponse held) => (_lease, Key, CreateRevision) = (lease, held.Key, held.CreateRevision);
+    internal HeldLock(KeptLease lease, LockResponse response) =>
+        (_lease, Key, CreateRevision) = (lease, response.Key, response.CreateRevision);
 
     /// <summary>
     /// The lock's key, which exists while this process holds the lock. To write only if the lock is still held, use a transaction that

@@ -12,10 +12,10 @@ public static class KeyRanges
     {
         if (string.IsNullOrEmpty(prefix))
             return (ByteString.CopyFrom(0), ByteString.CopyFrom(0));
-        ByteString first = ByteString.CopyFromUtf8(prefix);
-        byte[] afterLast = first.ToByteArray();
+        ByteString key = ByteString.CopyFromUtf8(prefix);
+        byte[] rangeEnd = key.ToByteArray();
         // The increment cannot overflow, because UTF-8 never contains the byte 0xff.
-        afterLast[^1]++;
-        return (first, UnsafeByteOperations.UnsafeWrap(afterLast));
+        rangeEnd[^1]++;
+        return (key, UnsafeByteOperations.UnsafeWrap(rangeEnd));
     }
 }

@@ -9,9 +9,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class KeyValueCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal KeyValueCalls(CallRunner runner) => _runner = runner;
+    internal KeyValueCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Reads one key, or the first page of a range.</summary>
     public Task<RangeResponse> RangeAsync(RangeRequest request, CancellationToken token) =>
@@ -25,11 +25,11 @@ public sealed class KeyValueCalls
 
     public Task<PutResponse> PutAsync(PutRequest request, CancellationToken token) =>
         _runner.WriteAsync(
-            _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).PutAsync(request, options), token);
+            _runner.GetSession(request.Table), (invoker, options) => new KV.KVClient(invoker).PutAsync(request, options), token);
 
     public Task<DeleteRangeResponse> DeleteRangeAsync(DeleteRangeRequest request, CancellationToken token) =>
         _runner.WriteAsync(
-            _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).DeleteRangeAsync(request, options), token);
+            _runner.GetSession(request.Table), (invoker, options) => new KV.KVClient(invoker).DeleteRangeAsync(request, options), token);
 
     /// <summary>
     /// Streams each change to the keys exactly once and in order, even across a failover to another endpoint. Runs until cancelled. A
@@ -44,6 +44,6 @@ public sealed class KeyValueCalls
         UnaryCall<TxnResponse> call = (invoker, options) => new KV.KVClient(invoker).TxnAsync(request, options);
         return request.Success.Concat(request.Failure).All(operation => operation.RequestCase == RequestOp.RequestOneofCase.RequestRange)
             ? _runner.ReadKeysAsync(request.Table, call, token)
-            : _runner.WriteAsync(_runner.SessionOf(request.Table), call, token);
+            : _runner.WriteAsync(_runner.GetSession(request.Table), call, token);
     }
 }

@@ -14,55 +14,56 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
 
     public async Task<TableEntry?> GetAsync(string key, CancellationToken token)
     {
-        RangeResponse found = await client.Kv.RangeAsync(new RangeRequest { Table = _table, Key = Key(key) }, token);
-        return found.Kvs is [var pair] ? Entry(pair) : null;
+        RangeResponse response = await client.Kv.RangeAsync(new RangeRequest { Table = _table, Key = EncodeKey(key) }, token);
+        return response.Kvs is [var pair] ? ToEntry(pair) : null;
     }
 
     public async IAsyncEnumerable<TableEntry> ListAsync(string prefix, [EnumeratorCancellation] CancellationToken token)
     {
-        (ByteString first, ByteString afterLast) = KeyRanges.OfPrefix(prefix);
+        (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
         await foreach (RangeResponse page in client.Kv.IterateAsync(
-            new RangeRequest { Table = _table, Key = first, RangeEnd = afterLast }, token))
+            new RangeRequest { Table = _table, Key = start, RangeEnd = rangeEnd }, token))
         {
             foreach (KeyValue pair in page.Kvs)
-                yield return Entry(pair);
+                yield return ToEntry(pair);
         }
     }
 
     public async Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, CancellationToken token) =>
         (long)(await client.Kv.PutAsync(
-            new PutRequest { Table = _table, Key = Key(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
+            new PutRequest { Table = _table, Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) }, token)).Header.Revision;
 
     public async Task<bool> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token)
     {
         // If the key did not exist before, compare with 0, which is the mod revision of a missing key.
         Compare unchanged = new()
         {
-            Key = Key(key),
+            Key = EncodeKey(key),
             Target = Compare.Types.CompareTarget.Mod,
             Result = Compare.Types.CompareResult.Equal,
             ModRevision = before?.Revision ?? 0,
         };
-        RequestOp put = new() { RequestPut = new RequestOp.Types.Put { Key = Key(key), Value = ByteString.CopyFrom(value.Span) } };
+        RequestOp put = new() { RequestPut = new RequestOp.Types.Put { Key = EncodeKey(key), Value = ByteString.CopyFrom(value.Span) } };
         return (await client.Kv.TxnAsync(new TxnRequest { Table = _table, Compare = { unchanged }, Success = { put } }, token)).Succeeded;
     }
 
     public async Task<bool> DeleteAsync(string key, CancellationToken token) =>
-        (await client.Kv.DeleteRangeAsync(new DeleteRangeRequest { Table = _table, Key = Key(key), Count = true }, token)).Deleted > 0;
+        (await client.Kv.DeleteRangeAsync(new DeleteRangeRequest { Table = _table, Key = EncodeKey(key), Count = true }, token)).Deleted
+        > 0;
 
     public async IAsyncEnumerable<TableChange> WatchAsync(string prefix, long from, [EnumeratorCancellation] CancellationToken token)
     {
-        (ByteString first, ByteString afterLast) = KeyRanges.OfPrefix(prefix);
+        (ByteString start, ByteString rangeEnd) = KeyRanges.OfPrefix(prefix);
         await foreach (WatchResponse message in client.Kv.WatchAsync(
-            new CreateWatch { Table = _table, Key = first, RangeEnd = afterLast, StartRevision = (ulong)from }, token))
+            new CreateWatch { Table = _table, Key = start, RangeEnd = rangeEnd, StartRevision = (ulong)from }, token))
         {
             foreach (WatchEvent change in message.Events)
                 yield return new TableChange(change.Kv.Key.ToStringUtf8(),
-                    change.Type == WatchEvent.Types.Type.Delete ? null : Entry(change.Kv), change.Kv.ModRevision);
+                    change.Type == WatchEvent.Types.Type.Delete ? null : ToEntry(change.Kv), change.Kv.ModRevision);
         }
     }
 
-    private static ByteString Key(string key) => ByteString.CopyFromUtf8(key);
+    private static ByteString EncodeKey(string key) => ByteString.CopyFromUtf8(key);
 
-    private static TableEntry Entry(KeyValue pair) => new(pair.Key.ToStringUtf8(), pair.Value.Memory, pair.ModRevision);
+    private static TableEntry ToEntry(KeyValue pair) => new(pair.Key.ToStringUtf8(), pair.Value.Memory, pair.ModRevision);
 }

@@ -12,11 +12,11 @@ public sealed class LeaseCalls
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
     private readonly KeyValueCalls _kv;
     private readonly TimeProvider _clock;
 
-    internal LeaseCalls(CallRunner runner, KeyValueCalls kv, TimeProvider clock) => (_runner, _kv, _clock) = (runner, kv, clock);
+    internal LeaseCalls(FailoverCallRunner runner, KeyValueCalls kv, TimeProvider clock) => (_runner, _kv, _clock) = (runner, kv, clock);
 
     /// <summary>Grants a lease.</summary>
     /// <param name="ttl">The TTL in seconds, at least 2. Unless the lease is renewed, its keys are deleted after this time.</param>
@@ -30,16 +30,17 @@ public sealed class LeaseCalls
     /// <summary>Resets a lease to its full TTL.</summary>
     public Task<LeaseInfo> RenewAsync(string table, long id, CancellationToken token) => RenewAsync(table, id, TimeSpan.MaxValue, token);
 
-    internal Task<LeaseInfo> RenewAsync(string table, long id, TimeSpan limit, CancellationToken token) =>
-        _runner.ReadAsync(limit, (invoker, options) => new Leases.LeasesClient(invoker).RenewAsync(Request(table, id), options), token);
+    internal Task<LeaseInfo> RenewAsync(string table, long id, TimeSpan timeout, CancellationToken token) =>
+        _runner.ReadAsync(
+            timeout, (invoker, options) => new Leases.LeasesClient(invoker).RenewAsync(CreateRequest(table, id), options), token);
 
     /// <summary>Ends a lease, and deletes its keys.</summary>
     public Task<RevokeLeaseResponse> RevokeAsync(string table, long id, CancellationToken token) =>
-        _runner.WriteAsync((invoker, options) => new Leases.LeasesClient(invoker).RevokeAsync(Request(table, id), options), token);
+        _runner.WriteAsync((invoker, options) => new Leases.LeasesClient(invoker).RevokeAsync(CreateRequest(table, id), options), token);
 
     /// <summary>Gets a lease's remaining TTL and its keys.</summary>
     public Task<LeaseInfo> GetAsync(string table, long id, CancellationToken token) =>
-        _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).GetAsync(Request(table, id), options), token);
+        _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).GetAsync(CreateRequest(table, id), options), token);
 
     /// <summary>Lists the IDs of all leases in a table.</summary>
     public async Task<IReadOnlyList<long>> ListAsync(string table, CancellationToken token)
@@ -52,9 +53,9 @@ public sealed class LeaseCalls
     /// <inheritdoc cref="GrantAsync"/>
     public async Task<KeptLease> KeepAsync(string table, long ttl, CancellationToken token)
     {
-        long asked = _clock.GetTimestamp();
-        LeaseInfo granted = await GrantAsync(table, ttl, token);
-        return new KeptLease(this, table, granted, asked, _clock);
+        long requestedAt = _clock.GetTimestamp();
+        LeaseInfo lease = await GrantAsync(table, ttl, token);
+        return new KeptLease(this, table, lease, requestedAt, _clock);
     }
 
     /// <summary>
@@ -81,36 +82,37 @@ public sealed class LeaseCalls
     /// <inheritdoc cref="LockAsync"/>
     public async Task<HeldLock?> TryLockAsync(string table, ByteString name, long ttl, TimeSpan wait, CancellationToken token)
     {
-        using CancellationTokenSource limit = new(Timeout.InfiniteTimeSpan, _clock);
+        using CancellationTokenSource timeout = new(Timeout.InfiniteTimeSpan, _clock);
         KeptLease lease = await KeepAsync(table, ttl, token);
         try
         {
-            limit.CancelAfter(wait);
-            using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(token, lease.Lost, limit.Token);
+            timeout.CancelAfter(wait);
+            using CancellationTokenSource linkedCts = CancellationTokenSource.CreateLinkedTokenSource(token, lease.Lost, timeout.Token);
             LockRequest request = new() { Table = ByteString.CopyFromUtf8(table), Name = name, Lease = lease.Id };
             while (true)
             {
                 try
                 {
                     // This call is safe to retry. Waiters are identified by their lease, so we keep our place in the lock's queue.
-                    LockResponse held = await _runner.WaitAsync(
-                        request.Table, (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), waiting.Token);
+                    LockResponse response = await _runner.LongPollAsync(
+                        request.Table, (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), linkedCts.Token);
                     // This read advances the session to the lock's revision, so that later reads never see data from before the lock was
                     // acquired.
                     await _kv.RangeAsync(
-                        new RangeRequest { Table = request.Table, Key = held.Key, MinRevision = held.Header.Revision }, waiting.Token);
-                    return new HeldLock(lease, held);
+                        new RangeRequest { Table = request.Table, Key = response.Key, MinRevision = response.Header.Revision },
+                        linkedCts.Token);
+                    return new HeldLock(lease, response);
                 }
                 catch (RegattaException e) when (e.Kind is not FailureKind.Refused)
                 {
-                    await Task.Delay(RetryDelay, _clock, waiting.Token);
+                    await Task.Delay(RetryDelay, _clock, linkedCts.Token);
                 }
             }
         }
         catch (OperationCanceledException e) when (!token.IsCancellationRequested)
         {
             await lease.DisposeAsync();
-            return limit.IsCancellationRequested ? null : throw new RegattaException(
+            return timeout.IsCancellationRequested ? null : throw new RegattaException(
                 FailureKind.Unreachable, Grpc.Core.StatusCode.Unavailable,
                 "the lease could not be renewed while its holder waited for the lock", "try again", e);
         }
@@ -121,5 +123,5 @@ public sealed class LeaseCalls
         }
     }
 
-    private static LeaseRequest Request(string table, long id) => new() { Table = ByteString.CopyFromUtf8(table), Id = id };
+    private static LeaseRequest CreateRequest(string table, long id) => new() { Table = ByteString.CopyFromUtf8(table), Id = id };
 }

@@ -14,10 +14,10 @@ public sealed record Provenance(string Site, TimeSpan? Staleness)
     /// <summary>
     /// Reads the site and staleness from a response's trailers. Null if they are absent, as for writes or a Go Regatta server.
     /// </summary>
-    internal static Provenance? Of(Metadata trailers) => trailers.GetValue("regatta-site") is { } site
+    internal static Provenance? FromTrailers(Metadata trailers) => trailers.GetValue("regatta-site") is { } site
         ? new Provenance(Uri.UnescapeDataString(site), long.TryParse(
-            trailers.GetValue("regatta-staleness-ms"), CultureInfo.InvariantCulture, out long most)
-            ? TimeSpan.FromMilliseconds(most)
+            trailers.GetValue("regatta-staleness-ms"), CultureInfo.InvariantCulture, out long stalenessMs)
+            ? TimeSpan.FromMilliseconds(stalenessMs)
             : null)
         : null;
 }

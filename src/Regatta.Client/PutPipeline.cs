@@ -20,21 +20,21 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// </summary>
     public const long MaxBytesInFlight = 4 << 20;
 
-    private const int KeptFailures = 100;
+    private const int MaxStoredFailures = 100;
 
     private readonly ByteString _table = ByteString.CopyFromUtf8(table);
-    private readonly PutWindow _window = new(window, MaxBytesInFlight);
+    private readonly InFlightLimiter _inFlightLimiter = new(window, MaxBytesInFlight);
     private readonly Lock _lock = new();
-    private readonly Dictionary<ByteString, Batch> _pending = [];
+    private readonly Dictionary<ByteString, PutBatch> _pendingBatchByKey = [];
     private readonly List<PutFailure> _failures = [];
-    private readonly HashSet<ByteString> _unsettled = [];
-    private long _written;
-    private long _failed;
-    private Batch _open = new();
+    private readonly HashSet<ByteString> _unknownOutcomeKeys = [];
+    private long _writtenCount;
+    private long _failedCount;
+    private PutBatch _currentBatch = new();
 
     // The lowest position whose failure ends the run.
-    private long _stopPosition = long.MaxValue;
-    private volatile bool _stop;
+    private long _firstFatalRecordPosition = long.MaxValue;
+    private volatile bool _isStopped;
 
     /// <summary>
     /// How long to retry a put if the site stops answering, for example during an election, or limits the write rate. By default,
@@ -49,15 +49,15 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// <summary>
     /// The keys whose puts got no reply. Those puts might still be applied. Read this property only after the run has ended.
     /// </summary>
-    public IReadOnlyCollection<ByteString> Unsettled => _unsettled;
+    public IReadOnlyCollection<ByteString> Unsettled => _unknownOutcomeKeys;
 
     /// <summary>Number of acknowledged puts. Any thread may read it during the run.</summary>
-    public long Written => Interlocked.Read(ref _written);
+    public long Written => Interlocked.Read(ref _writtenCount);
 
     /// <summary>Whether consecutive records share a transaction. The window then counts transactions.</summary>
     internal bool UsesBatches { get; init; }
 
-    private BulkWrites Writes => field ??= new BulkWrites(client.Clock, RetryFor);
+    private BulkWritePolicy Policy => field ??= new BulkWritePolicy(client.Clock, RetryFor);
 
     /// <summary>
     /// Writes the records, and stops early if a put fails or <paramref name="token"/> is cancelled. Always waits for the puts in flight to
@@ -70,7 +70,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     {
         try
         {
-            await ReadAsync(records, skipRefused, token);
+            await ConsumeRecordsAsync(records, skipRefused, token);
         }
         catch (OperationCanceledException) when (token.IsCancellationRequested)
         {
@@ -78,17 +78,18 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         }
         finally
         {
-            await _window.DrainAsync();
+            await _inFlightLimiter.DrainAsync();
         }
-        return new PutPipelineResult(Written, _failed, [.. _failures.OrderBy(failure => failure.Position)], token.IsCancellationRequested);
+        return new PutPipelineResult(
+            Written, _failedCount, [.. _failures.OrderBy(failure => failure.Position)], token.IsCancellationRequested);
     }
 
-    private static int SizeOf(PutRecord record) => BulkWrites.SizeOf(record.Key.Length, record.Value.Length);
+    private static int SizeOf(PutRecord record) => BulkWritePolicy.SizeOf(record.Key.Length, record.Value.Length);
 
-    private async Task ReadAsync(IAsyncEnumerable<PutRecord> records, bool skipRefused, CancellationToken token)
+    private async Task ConsumeRecordsAsync(IAsyncEnumerable<PutRecord> records, bool skipRefused, CancellationToken token)
     {
         await using IAsyncEnumerator<PutRecord> source = records.GetAsyncEnumerator(token);
-        while (!_stop && !token.IsCancellationRequested)
+        while (!_isStopped && !token.IsCancellationRequested)
         {
             ValueTask<bool> next = source.MoveNextAsync();
             // Do not hold records back while the source is waiting for input.
@@ -97,76 +98,76 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             if (!await next)
                 break;
             // A key is in at most one pending batch, and at most once. That keeps its records in order, each with its own revision.
-            while (TryAdd(source.Current) is { } predecessor)
+            while (AddOrGetConflictingBatch(source.Current) is { } predecessor)
             {
                 await FlushAsync(skipRefused, token);
                 await predecessor.Done.Task;
             }
-            if (!UsesBatches || _open.Bytes >= Writes.BatchBytes)
+            if (!UsesBatches || _currentBatch.Bytes >= Policy.TargetBatchBytes)
                 await FlushAsync(skipRefused, token);
         }
         await FlushAsync(skipRefused, token);
     }
 
     /// <summary>Adds a record to the open batch, or returns the pending batch that has its key.</summary>
-    private Batch? TryAdd(PutRecord record)
+    private PutBatch? AddOrGetConflictingBatch(PutRecord record)
     {
         lock (_lock)
         {
-            if (!_pending.TryAdd(record.Key, _open))
-                return _pending[record.Key];
+            if (!_pendingBatchByKey.TryAdd(record.Key, _currentBatch))
+                return _pendingBatchByKey[record.Key];
         }
-        _open.Records.Add(record);
-        _open.Bytes += SizeOf(record);
+        _currentBatch.Records.Add(record);
+        _currentBatch.Bytes += SizeOf(record);
         return null;
     }
 
     /// <summary>Starts to write the open batch when the window has room. Never throws, because the source may be in a read.</summary>
     private async Task FlushAsync(bool skipRefused, CancellationToken token)
     {
-        if (_open.Records.Count == 0)
+        if (_currentBatch.Records.Count == 0)
             return;
-        (Batch batch, _open) = (_open, new Batch());
-        await _window.EnterAsync(batch.Bytes, CancellationToken.None);
+        (PutBatch batch, _currentBatch) = (_currentBatch, new PutBatch());
+        await _inFlightLimiter.AcquireAsync(batch.Bytes, CancellationToken.None);
         // There is no need to await this task: RunAsync drains the window before it returns, and the task never throws.
         _ = WriteInWindowAsync(batch, skipRefused, token);
     }
 
-    private async Task WriteInWindowAsync(Batch batch, bool skipRefused, CancellationToken token)
+    private async Task WriteInWindowAsync(PutBatch batch, bool skipRefused, CancellationToken token)
     {
-        if (!_stop)
-            await WriteAsync(batch.Records, skipRefused, token);
+        if (!_isStopped)
+            await WriteOrBisectAsync(batch.Records, skipRefused, token);
         lock (_lock)
         {
             foreach (PutRecord record in batch.Records)
-                _pending.Remove(record.Key);
+                _pendingBatchByKey.Remove(record.Key);
         }
         batch.Done.SetResult();
-        _window.Leave(batch.Bytes);
+        _inFlightLimiter.Release(batch.Bytes);
     }
 
     /// <summary>Writes records in one call. If the node rejects it, bisects them, so that each record gets its own error.</summary>
-    private async Task WriteAsync(List<PutRecord> records, bool skipRefused, CancellationToken token)
+    private async Task WriteOrBisectAsync(List<PutRecord> records, bool skipRefused, CancellationToken token)
     {
         // Records before a failure must still be written, because the caller resumes at the failure.
-        if (token.IsCancellationRequested || records[0].Position > Volatile.Read(ref _stopPosition))
+        if (token.IsCancellationRequested || records[0].Position > Volatile.Read(ref _firstFatalRecordPosition))
             return;
-        bool isUnsettled;
+        bool hasUnknownOutcome;
         lock (_lock)
-            isUnsettled = _unsettled.Count > 0 && records.Exists(record => _unsettled.Contains(record.Key));
-        if ((isUnsettled ? UnsettledError() : await TrySendAsync(records, token)) is not { } error)
+            hasUnknownOutcome = _unknownOutcomeKeys.Count > 0 && records.Exists(record => _unknownOutcomeKeys.Contains(record.Key));
+        if ((hasUnknownOutcome ? UnknownOutcomeError() : await TrySendAsync(records, token)) is not { } error)
         {
-            Interlocked.Add(ref _written, records.Count);
+            Interlocked.Add(ref _writtenCount, records.Count);
         }
-        else if (records.Count > 1 && (isUnsettled || Writes.IsRejection(error)))
+        else if (records.Count > 1 && (hasUnknownOutcome || Policy.IsPermanentRejection(error)))
         {
-            await WriteAsync(records[..(records.Count / 2)], skipRefused, token);
-            await WriteAsync(records[(records.Count / 2)..], skipRefused, token);
+            await WriteOrBisectAsync(records[..(records.Count / 2)], skipRefused, token);
+            await WriteOrBisectAsync(records[(records.Count / 2)..], skipRefused, token);
         }
         else
         {
             foreach (PutRecord record in records)
-                Fail(record, error, skipRefused && Writes.IsRejection(error));
+                RecordFailure(record, error, skipRefused && Policy.IsPermanentRejection(error));
         }
     }
 
@@ -176,7 +177,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     {
         try
         {
-            await Writes.RetryAsync(() => Writes.MeasureAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)), MayRetry);
+            await Policy.RetryAsync(
+                () => Policy.SendAndAdaptBatchSizeAsync(records.Count, records.Sum(SizeOf), () => SendAsync(records)), CanRetry);
             return null;
         }
         catch (Exception e)
@@ -184,45 +186,45 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             return e;
         }
 
-        bool MayRetry(RegattaException e)
+        bool CanRetry(RegattaException e)
         {
             if (e.Kind == FailureKind.OutcomeUnknown)
             {
                 lock (_lock)
-                    _unsettled.UnionWith(records.Select(static record => record.Key));
+                    _unknownOutcomeKeys.UnionWith(records.Select(static record => record.Key));
             }
-            return !_stop && !token.IsCancellationRequested;
+            return !_isStopped && !token.IsCancellationRequested;
         }
     }
 
     private Task SendAsync(List<PutRecord> records)
     {
-        if (records is [var only])
-            return client.Kv.PutAsync(new PutRequest { Table = _table, Key = only.Key, Value = only.Value }, CancellationToken.None);
+        if (records is [var record])
+            return client.Kv.PutAsync(new PutRequest { Table = _table, Key = record.Key, Value = record.Value }, CancellationToken.None);
         IEnumerable<RequestOp> puts =
             records.Select(static put => new RequestOp { RequestPut = new() { Key = put.Key, Value = put.Value } });
         return client.Kv.TxnAsync(new TxnRequest { Table = _table, Success = { puts } }, CancellationToken.None);
     }
 
-    private static RegattaException UnsettledError() => new(
+    private static RegattaException UnknownOutcomeError() => new(
         FailureKind.OutcomeUnknown, StatusCode.Aborted,
         "an earlier put of this key got no reply; it may still be applied, and would then overwrite this one",
         "wait until the site is healthy again");
 
-    private void Fail(PutRecord record, Exception error, bool goOn)
+    private void RecordFailure(PutRecord record, Exception error, bool canContinue)
     {
         lock (_lock)
         {
-            if (!goOn)
-                (_stop, _stopPosition) = (true, Math.Min(_stopPosition, record.Position));
-            // Store only the first KeptFailures failures, plus any that stop the run. The list stays bounded, because no new put starts
-            // after such a failure.
-            if (_failed++ < KeptFailures || !goOn)
+            if (!canContinue)
+                (_isStopped, _firstFatalRecordPosition) = (true, Math.Min(_firstFatalRecordPosition, record.Position));
+            // Store only the first MaxStoredFailures failures, plus any that stop the run. The list stays bounded, because no new put
+            // starts after such a failure.
+            if (_failedCount++ < MaxStoredFailures || !canContinue)
                 _failures.Add(new PutFailure(record.Position, error));
         }
     }
 
-    private sealed class Batch
+    private sealed class PutBatch
     {
         public List<PutRecord> Records { get; } = [];
 

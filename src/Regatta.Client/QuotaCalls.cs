@@ -8,9 +8,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class QuotaCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal QuotaCalls(CallRunner runner) => _runner = runner;
+    internal QuotaCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Replaces a table's size quota; a size of 0 removes it.</summary>
     public Task<QuotaChanged> SetSizeAsync(SizeQuota quota, CancellationToken token) =>

@@ -7,12 +7,12 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class RegattaClient : IDisposable
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
     /// <exception cref="Security.CertificateException">A certificate file cannot be used.</exception>
     public RegattaClient(ClientOptions options)
     {
-        _runner = new CallRunner(options);
+        _runner = new FailoverCallRunner(options);
         Clock = options.Clock;
         Kv = new KeyValueCalls(_runner);
         Tables = new TableCalls(_runner);

@@ -8,9 +8,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class ReleaseCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal ReleaseCalls(CallRunner runner) => _runner = runner;
+    internal ReleaseCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Turns on staged releases for a table, or replaces its release plan.</summary>
     public Task<ReleaseStatus> InitAsync(InitReleasesRequest request, CancellationToken token) =>

@@ -14,11 +14,12 @@ namespace Regatta.Client;
 public sealed class Session
 {
     private readonly Lock _gate = new();
-    private readonly Action<string>? _changed;
-    private SessionToken _seen;
-    private string _token;
+    private readonly Action<string>? _onTokenChanged;
+    private SessionToken _parsedToken;
+    private string _encodedToken;
 
-    private Session(SessionToken seen, Action<string>? changed) => (_seen, _token, _changed) = (seen, seen.ToString(), changed);
+    private Session(SessionToken state, Action<string>? changed) =>
+        (_parsedToken, _encodedToken, _onTokenChanged) = (state, state.ToString(), changed);
 
     /// <summary>
     /// A special value that turns sessions off. A read then never waits for a lagging node to catch up, and can return older data than an
@@ -35,12 +36,12 @@ public sealed class Session
         get
         {
             lock (_gate)
-                return _token;
+                return _encodedToken;
         }
     }
 
     /// <summary>If set, it is called when a node refuses the session, which then ignores the token that the node offers.</summary>
-    internal Action? Refused { get; private init; }
+    internal Action? OnTokenRejected { get; private init; }
 
     /// <summary>Starts a new, empty session.</summary>
     public static Session Begin() => new(SessionToken.Empty, changed: null);
@@ -52,43 +53,44 @@ public sealed class Session
     /// </param>
     /// <exception cref="FormatException">The text is not a session token, or has a newer format version.</exception>
     public static Session Resume(string token, Action<string>? changed = null) =>
-        SessionToken.TryParse(token, out SessionToken? seen, out string? problem)
-            ? new Session(seen, changed)
+        SessionToken.TryParse(token, out SessionToken? state, out string? problem)
+            ? new Session(state, changed)
             : throw new FormatException($"the session token is not valid: {problem}");
 
     /// <summary>Starts a session in which every call fails, not just the first, once its table is replaced or loses revisions.</summary>
-    internal static Session BeginWithoutRestart(Action refused) => new(SessionToken.Empty, changed: null) { Refused = refused };
+    internal static Session BeginWithoutRestart(Action onRejected) =>
+        new(SessionToken.Empty, changed: null) { OnTokenRejected = onRejected };
 
     /// <summary>
     /// Updates the session with the token from a response. The new token normally replaces the current one, because merging would bring
     /// back tables that the node has removed from the token. The two are merged only if another call has updated the session in the
     /// meantime.
     /// </summary>
-    /// <param name="sent">The token that was sent with the request.</param>
-    internal void Take(string text, string? sent)
+    /// <param name="sentToken">The token that was sent with the request.</param>
+    internal void Update(string text, string? sentToken)
     {
         lock (_gate)
         {
-            if (text != _token && SessionToken.TryParse(text, out SessionToken? news, out _))
-                Become(sent == _token ? news : _seen.Merge(news));
+            if (text != _encodedToken && SessionToken.TryParse(text, out SessionToken? received, out _))
+                SetState(sentToken == _encodedToken ? received : _parsedToken.Merge(received));
         }
     }
 
     /// <summary>Advances the session to a revision that a watch has delivered.</summary>
-    internal void Take(ByteString table, in SeenTable seen)
+    internal void Advance(ByteString table, in SeenTable entry)
     {
         lock (_gate)
         {
-            if (_seen.HasRoomFor(seen.History, table.Span))
-                Become(_seen.With(table.Span, seen));
+            if (_parsedToken.HasRoomFor(entry.History, table.Span))
+                SetState(_parsedToken.With(table.Span, entry));
         }
     }
 
-    private void Become(SessionToken seen)
+    private void SetState(SessionToken state)
     {
-        string before = _token;
-        (_seen, _token) = (seen, seen.ToString());
-        if (_token != before)
-            _changed?.Invoke(_token);
+        string oldToken = _encodedToken;
+        (_parsedToken, _encodedToken) = (state, state.ToString());
+        if (_encodedToken != oldToken)
+            _onTokenChanged?.Invoke(_encodedToken);
     }
 }

@@ -9,11 +9,11 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class SiteCalls
 {
-    private const int LongestWaitMs = 1000;
+    private const int MaxWaitMs = 1000;
 
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal SiteCalls(CallRunner runner) => _runner = runner;
+    internal SiteCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Transfers a table's Raft leadership to a node, and completes when that node is the leader.</summary>
     public Task<MoveLeaderResponse> MoveLeaderAsync(string table, ulong nodeId, CancellationToken token)
@@ -94,15 +94,15 @@ public sealed class SiteCalls
     {
         RevisionSitesRequest request = new() { Table = ByteString.CopyFromUtf8(table), Revision = revision, Sites = { sites } };
         TimeProvider clock = _runner.Clock;
-        long began = clock.GetTimestamp();
+        long startedAt = clock.GetTimestamp();
         while (true)
         {
             // Wait in several short calls instead of one long one, to notice a node that stops answering.
-            request.WaitMs = (uint)Math.Clamp((timeout - clock.GetElapsedTime(began)).TotalMilliseconds, 0, LongestWaitMs);
+            request.WaitMs = (uint)Math.Clamp((timeout - clock.GetElapsedTime(startedAt)).TotalMilliseconds, 0, MaxWaitMs);
             RevisionSitesResponse reply =
                 await _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).RevisionSitesAsync(request, options), token)
                     .ConfigureAwait(false);
-            if (reply.IsConfirmed || clock.GetElapsedTime(began) >= timeout)
+            if (reply.IsConfirmed || clock.GetElapsedTime(startedAt) >= timeout)
                 return reply;
             request.Revision = reply.Revision;
         }
@@ -121,10 +121,10 @@ public sealed class SiteCalls
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).FollowingAsync(new(), options), token);
 
     /// <summary>Lists the elections, promotions and releases that the answering node knows.</summary>
-    internal Task<TimelineResponse> TimelineAsync(CancellationToken token) =>
+    internal Task<TimelineResponse> GetTimelineAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).TimelineAsync(new(), options), token);
 
     /// <summary>Gets the answering node's load during the last hour.</summary>
-    internal Task<RecentMetricsResponse> RecentMetricsAsync(CancellationToken token) =>
+    internal Task<RecentMetricsResponse> GetRecentMetricsAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).RecentMetricsAsync(new(), options), token);
 }

@@ -7,9 +7,9 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class TableCalls
 {
-    private readonly CallRunner _runner;
+    private readonly FailoverCallRunner _runner;
 
-    internal TableCalls(CallRunner runner) => _runner = runner;
+    internal TableCalls(FailoverCallRunner runner) => _runner = runner;
 
     /// <summary>Creates a table, and completes when it accepts writes.</summary>
     public Task<CreateTableResponse> CreateAsync(string name, CancellationToken token) =>

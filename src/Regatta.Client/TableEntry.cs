@@ -17,7 +17,7 @@ public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Rev
     /// </param>
     /// <exception cref="JsonException">The value is not valid JSON for the requested type.</exception>
     public T? Json<T>(JsonTypeInfo<T>? type = null) =>
-        JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.ByReflection<T>());
+        JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.GetReflectionTypeInfo<T>());
 }
 
 /// <summary>A watch event of an <c>IKeyValueTable</c>: one key was written or deleted.</summary>
@@ -48,8 +48,8 @@ public static class KeyValueTableExtensions
         this IKeyValueTable table, string key, T value, JsonTypeInfo<T>? type = null, CancellationToken token = default)
     {
         ArgumentNullException.ThrowIfNull(table);
-        return table.PutAsync(key, JsonSerializer.SerializeToUtf8Bytes(value, type ?? ByReflection<T>()), token);
+        return table.PutAsync(key, JsonSerializer.SerializeToUtf8Bytes(value, type ?? GetReflectionTypeInfo<T>()), token);
     }
 
-    internal static JsonTypeInfo<T> ByReflection<T>() => (JsonTypeInfo<T>)JsonSerializerOptions.Web.GetTypeInfo(typeof(T));
+    internal static JsonTypeInfo<T> GetReflectionTypeInfo<T>() => (JsonTypeInfo<T>)JsonSerializerOptions.Web.GetTypeInfo(typeof(T));
 }

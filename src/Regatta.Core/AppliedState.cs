@@ -32,7 +32,7 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     /// Says whether this is an ordinary table, a staged table, or a ring's copy of a staged table. Set by the last
     /// <see cref="ReleaseCommand"/>. <c>Equals</c> does not need to compare it, because the <c>Chain</c> hash already covers it.
     /// </summary>
-    public Staging Staging { get; init; }
+    public StagedRevisionScheme Staging { get; init; }
 
     /// <summary>
     /// Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced. <c>Equals</c> ignores it,

@@ -27,11 +27,11 @@ public readonly record struct ChainHash(UInt128 Value)
     /// <summary>Computes a revision's hash from the previous hash, the revision number and the encoded changes.</summary>
     public static ChainHash Next(ChainHash previous, long revision, ReadOnlySpan<byte> operations)
     {
-        Span<byte> head = stackalloc byte[Bytes + sizeof(long)];
-        previous.WriteTo(head);
-        BinaryPrimitives.WriteInt64LittleEndian(head[Bytes..], revision);
+        Span<byte> header = stackalloc byte[Bytes + sizeof(long)];
+        previous.WriteTo(header);
+        BinaryPrimitives.WriteInt64LittleEndian(header[Bytes..], revision);
         var hash = new XxHash128();
-        hash.Append(head);
+        hash.Append(header);
         hash.Append(operations);
         return new ChainHash(hash.GetCurrentHashAsUInt128());
     }
@@ -39,7 +39,6 @@ public readonly record struct ChainHash(UInt128 Value)
     /// <summary>Writes the hash in little-endian order. The destination must have room for <see cref="Bytes"/> bytes.</summary>
     public void WriteTo(Span<byte> destination) => BinaryPrimitives.WriteUInt128LittleEndian(destination, Value);
 
-    /// <summary>Reads a hash that <see cref="WriteTo"/> wrote.</summary>
     public static ChainHash ReadFrom(ReadOnlySpan<byte> source) => new(BinaryPrimitives.ReadUInt128LittleEndian(source));
 
     public override string ToString() => Value.ToString("x32");

@@ -30,7 +30,6 @@ public sealed record AcceptedResult(long Revision) : CommandResult(Revision);
 /// <param name="Revision">The table's revision.</param>
 public sealed record TxnRefusedResult(long Revision, TxnRefusal Reason) : CommandResult(Revision);
 
-/// <summary>The result of a no-op (<c>DummyCommand</c>). It holds only the revision assigned to the command.</summary>
 public sealed record DummyResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
@@ -41,7 +40,7 @@ public sealed record DummyResult(long Revision) : CommandResult(Revision);
 /// A write also gets this result if the table became a staged table after the write was validated. The write is then validated again.
 /// </remarks>
 /// <param name="Revision">The table's current revision.</param>
-public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
+public sealed record NotLeaderSiteResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
 /// Tells whether a replication command (<see cref="ReplicatedBatch"/>, <see cref="InstallCommand"/> or <see cref="EpochCommand"/>) was
@@ -61,13 +60,11 @@ public abstract record TxnOpResult
     /// <summary>The result of a read: <see cref="TxnOp.Range"/> or <see cref="TxnOp.Select"/>.</summary>
     public sealed record Range(ImmutableArray<KeyRecord> Records, bool More, long Count) : TxnOpResult;
 
-    /// <summary>The result of a put: the record that it replaced, if that was requested.</summary>
     public sealed record Put(KeyRecord? Previous) : TxnOpResult;
 
     /// <summary>The result of a delete: the number of deleted keys and their records, if those were requested.</summary>
     public sealed record DeleteRange(long Deleted, ImmutableArray<KeyRecord> Previous) : TxnOpResult;
 
-    /// <summary>The result of a nested transaction.</summary>
     public sealed record Txn(bool Succeeded, ImmutableArray<TxnOpResult> Responses) : TxnOpResult;
 }
 
@@ -77,15 +74,11 @@ public enum TxnRefusal : byte
     /// <summary>A put asked to keep the current value or lease of a key that does not exist.</summary>
     KeyNotFound = 1,
 
-    /// <summary>A read asked for a revision that the table has not reached yet.</summary>
     FutureRevision = 2,
 
-    /// <summary>A read needs a revision that was compacted.</summary>
     Compacted = 3,
 
-    /// <summary>A put refers to a lease that does not exist.</summary>
     LeaseNotFound = 4,
 
-    /// <summary>A lease grant asked for an id that is already in use.</summary>
     LeaseExists = 5,
 }

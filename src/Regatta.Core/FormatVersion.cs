@@ -13,13 +13,13 @@ public static class FormatVersion
     public const int Current = 12;
 
     /// <summary>Tells the operator what to do with stored data that has a different format version. Appended to error messages.</summary>
-    public const string HowToMove =
+    public const string MigrationAdvice =
         "use the build that wrote it; to move the data, run `regatta export` with that build and `regatta import` at a new site";
 
     /// <summary>Returns an error message if the version differs from <see cref="Current"/>, otherwise null.</summary>
     /// <param name="subject">Names the data or peer being checked, such as "the backup". The message starts with this text.</param>
     /// <param name="version">The subject's format version, or 0 if it did not state one.</param>
-    public static string? Mismatch(string subject, int version) => version switch
+    public static string? DescribeMismatch(string subject, int version) => version switch
     {
         Current => null,
         0 => $"{subject} states no format version, but version {Current} is required",

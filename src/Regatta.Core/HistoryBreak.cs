@@ -6,33 +6,33 @@ namespace Regatta.Core;
 /// </summary>
 /// <remarks><c>Earlier &lt;= Previous &lt; Revision</c>. See docs/design/decisions/0034.</remarks>
 /// <param name="Revision">The revision that the table jumped to. No key changes at this revision.</param>
-/// <param name="Previous">The table's last revision before the break.</param>
-/// <param name="Earlier">The revision that the previous break jumped to, or 0 if there was none.</param>
-public readonly record struct HistoryBreak(long Revision, long Previous, long Earlier)
+/// <param name="RevisionBeforeBreak">The table's last revision before the break.</param>
+/// <param name="EarlierBreakRevision">The revision that the previous break jumped to, or 0 if there was none.</param>
+public readonly record struct HistoryBreak(long Revision, long RevisionBeforeBreak, long EarlierBreakRevision)
 {
     /// <summary>
     /// The highest revision that a caller can request for a break. It leaves room for thousands of further breaks below 2^53, the limit of
     /// exact integers in JSON.
     /// </summary>
-    public const long HighestRequested = 9_000_000_000_000_000;
+    public const long MaxRequestedRevision = 9_000_000_000_000_000;
 
     /// <summary>
     /// The lowest revision that a history break can jump to. The target revision is normally derived from the current time, but this
     /// minimum holds even if the system clock is wrong.
     /// </summary>
-    public const long Lowest = Margin;
+    public const long MinTargetRevision = RevisionJump;
 
     /// <summary>
     /// How far a history break jumps past the highest known revision: 100 million revisions, or 17 minutes on the <c>RevisionClock</c>.
     /// This exceeds the number of unreplicated writes that a lost site could have accepted.
     /// </summary>
-    private const long Margin = 1000 * RevisionClock.PerSecond;
+    private const long RevisionJump = 1000 * RevisionClock.RevisionsPerSecond;
 
     /// <summary>
-    /// Replaces <c>Margin</c> if an earlier break has already moved the table's revision up to the <c>RevisionClock</c>. Writes never
+    /// Replaces <c>RevisionJump</c> if an earlier break has already moved the table's revision up to the <c>RevisionClock</c>. Writes never
     /// overtake that clock, so jumping to its current value skips all lost revisions, and a small margin is enough.
     /// </summary>
-    private const long SmallMargin = RevisionClock.PerSecond / 10;
+    private const long SmallRevisionJump = RevisionClock.RevisionsPerSecond / 10;
 
     /// <summary>
     /// Chooses the revision that a new history break jumps to. This is normally the current time, converted to a revision by
@@ -43,37 +43,41 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// The result should also stay close to the clock. If it ran far ahead, a site that missed this break could choose a lower revision for
     /// the next one.
     /// </remarks>
-    /// <param name="known">The highest known revision. The result is always greater, even if the clock is wrong.</param>
+    /// <param name="knownRevision">The highest known revision. The result is always greater, even if the clock is wrong.</param>
     /// <param name="clockOffset">A number of revisions to add to the clock's value.</param>
-    public static long Above(long known, DateTimeOffset now, long clockOffset)
+    public static long ChooseRevision(long knownRevision, DateTimeOffset now, long clockOffset)
     {
-        long time = RevisionClock.At(now) + clockOffset;
-        bool followsClock = RevisionClock.RunsAt(now) && known >= Lowest && known <= time + RevisionClock.Skew;
-        return Math.Max(time, known + (followsClock ? SmallMargin : Margin));
+        long clockRevision = RevisionClock.At(now) + clockOffset;
+        bool followsClock = RevisionClock.IsInRange(now) && knownRevision >= MinTargetRevision
+            && knownRevision <= clockRevision + RevisionClock.MaxSkewRevisions;
+        return Math.Max(clockRevision, knownRevision + (followsClock ? SmallRevisionJump : RevisionJump));
     }
 
     /// <summary>
-    /// Whether <c>revision</c> is far enough above <c>known</c> to indicate a history break between them, rather than ordinary writes.
+    /// Whether <c>revision</c> is far enough above <c>knownRevision</c> to indicate a history break between them, rather than ordinary
+    /// writes.
     /// </summary>
-    public static bool IsBetween(long known, long revision) => revision >= Lowest && revision - SmallMargin >= known;
+    public static bool HasBreakBetween(long knownRevision, long revision) =>
+        revision >= MinTargetRevision && revision - SmallRevisionJump >= knownRevision;
 
     /// <summary>
     /// Returns how long to wait before proposing a history break, at most 0.1 s. The wait lets <c>RevisionClock</c>, which converts the
     /// time to a revision, catch up with the break's revision. Otherwise repeated breaks would run further and further ahead of that clock.
     /// </summary>
-    public static TimeSpan Delay(long revision, DateTimeOffset now, long clockOffset) =>
-        revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.Skew + SmallMargin and var lead
-            ? RevisionClock.Duration(Math.Min(lead, SmallMargin))
+    public static TimeSpan GetProposalDelay(long revision, DateTimeOffset now, long clockOffset) =>
+        revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.MaxSkewRevisions + SmallRevisionJump
+            and var revisionsAhead
+            ? RevisionClock.ToDuration(Math.Min(revisionsAhead, SmallRevisionJump))
             : TimeSpan.Zero;
 
     /// <summary>
     /// Whether this break skipped the given revision. A client that saw such a revision saw a write that the recovery discarded.
     /// </summary>
-    public bool Skips(long revision) => Previous < revision && revision < Revision;
+    public bool Skips(long revision) => RevisionBeforeBreak < revision && revision < Revision;
 
     /// <summary>
     /// Whether this or an earlier history break might have skipped the given revision. The exact gap is known only for this break, so the
-    /// result is also true for every positive revision below <c>Earlier</c>.
+    /// result is also true for every positive revision below <c>EarlierBreakRevision</c>.
     /// </summary>
-    public bool MaySkip(long revision) => Skips(revision) || (revision > 0 && revision < Earlier);
+    public bool MaySkip(long revision) => Skips(revision) || (revision > 0 && revision < EarlierBreakRevision);
 }

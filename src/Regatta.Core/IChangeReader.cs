@@ -41,6 +41,6 @@ public abstract record ChangelogRead
     /// <summary>The reader has reached the table's newest revision; more records follow after further writes.</summary>
     public sealed record CaughtUp : ChangelogRead;
 
-    /// <summary>The next revision was compacted: use a snapshot, or start at <paramref name="Oldest"/> or later.</summary>
-    public sealed record Compacted(long Oldest) : ChangelogRead;
+    /// <summary>The next revision was compacted: use a snapshot, or start at <paramref name="OldestRevision"/> or later.</summary>
+    public sealed record Compacted(long OldestRevision) : ChangelogRead;
 }

@@ -9,18 +9,18 @@ public interface ITableStore : ITableReader
     AppliedState Applied { get; }
 
     /// <summary>A live view for the writer, which sees each <see cref="Write"/> immediately. The caller must not dispose it.</summary>
-    ITableView Latest { get; }
+    ITableView LatestView { get; }
 
     /// <summary>
     /// The cutoff for preserving old values. When the writer overwrites or deletes a value written before this revision, it must copy that
     /// value to the changelog again, because the original changelog record might soon be compacted. The cutoff is 0 when the disk is nearly
     /// full, so that nothing is copied.
     /// </summary>
-    long SavesBefore { get; }
+    long SaveValuesBeforeRevision { get; }
 
     /// <summary>
-    /// Whether the store supports reads at past revisions (<see cref="ITableReader.OpenPast"/>). If so, the writer must report overwritten
-    /// and deleted keys to <see cref="ITableBatch.Replace"/>.
+    /// Whether the store supports reads at past revisions (<see cref="ITableReader.OpenViewAt"/>). If so, the writer must report
+    /// overwritten and deleted keys to <see cref="ITableBatch.RecordReplaced"/>.
     /// </summary>
     bool KeepsHistory => false;
 
@@ -46,29 +46,29 @@ public interface ITableReader
     SiteEpoch Epoch { get; }
 
     /// <summary>Reads one key without taking a snapshot. The result includes a revision at which the key had the returned value.</summary>
-    PointRead Get(ReadOnlySpan<byte> key, bool withValue);
+    PointReadResult Get(ReadOnlySpan<byte> key, bool withValue);
 
     /// <summary>A consistent view of the newest state; holds resources until disposed.</summary>
     ITableView OpenView();
 
     /// <summary>
     /// Opens a view at a past revision, or returns null if that history is not kept. The caller must check the revision against
-    /// <see cref="Compacted"/>.
+    /// <see cref="CompactRevision"/>.
     /// </summary>
     /// <param name="revision">From 1 to <see cref="Revision"/>.</param>
-    ITableView? OpenPast(long revision) => null;
+    ITableView? OpenViewAt(long revision) => null;
 
     /// <summary>
     /// The compaction revision, or 0 if the table was never compacted. All nodes refuse reads at earlier revisions. See
     /// <see cref="CompactCommand"/>.
     /// </summary>
-    long Compacted => 0;
+    long CompactRevision => 0;
 
     /// <summary>
-    /// Whether this site has erased its copy of the table. If so, <see cref="Compacted"/> is the revision at which it was erased, and only
-    /// a snapshot can restore its contents.
+    /// Whether this site has erased its copy of the table. If so, <see cref="CompactRevision"/> is the revision at which it was erased, and
+    /// only a snapshot can restore its contents.
     /// </summary>
-    bool IsErased => Revision == 0 && Compacted > 0;
+    bool IsErased => Revision == 0 && CompactRevision > 0;
 
     /// <summary>The table's latest history break. A write updates this property before it updates <see cref="Revision"/>.</summary>
     HistoryBreak Break => default;
@@ -77,7 +77,7 @@ public interface ITableReader
     /// Tells whether this is an ordinary table, a staged table, or a ring's copy of a staged table. A write updates this property before it
     /// updates <see cref="Revision"/>.
     /// </summary>
-    Staging Staging => default;
+    StagedRevisionScheme Staging => default;
 
     /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
     bool IsRetiring => false;
@@ -86,7 +86,7 @@ public interface ITableReader
     /// For a staged table, the lowest revision that watches may deliver. Earlier events are withheld because they might belong to an
     /// aborted release. It is 0 if there is no such limit.
     /// </summary>
-    long Retracted => Staging is { IsStaged: true } staging && Compacted >= staging.Since ? Compacted : 0;
+    long MinWatchRevision => Staging is { IsStaged: true } staging && CompactRevision >= staging.StagedSinceRevision ? CompactRevision : 0;
 
     /// <summary>Returns all of the table's leases, ordered by id.</summary>
     /// <param name="withKeys">Whether to also read the keys attached to each lease. A lease can have many keys.</param>
@@ -98,18 +98,18 @@ public interface ITableReader
     /// <summary>
     /// A counter that increases whenever a lease is granted or removed. It is 0 if the table has had no leases since the store was opened.
     /// </summary>
-    long LeaseChanges => 0;
+    long LeaseChangeCount => 0;
 
     /// <summary>
-    /// The size counter last passed to <see cref="StartCounting"/>. Null if counting has not started since the store was opened.
+    /// The size counter last passed to <see cref="StartCountingSize"/>. Null if counting has not started since the store was opened.
     /// </summary>
-    SizeCounter? Size => null;
+    TableSizeCounter? Size => null;
 
     /// <summary>
     /// Starts tracking the table's size in the given counter, replacing any earlier counter. The store adds the size change of each later
     /// write. The caller adds the initial size by scanning the returned view.
     /// </summary>
-    ITableView StartCounting(SizeCounter counter) => throw new NotSupportedException("This store does not count its size.");
+    ITableView StartCountingSize(TableSizeCounter counter) => throw new NotSupportedException("This store does not count its size.");
 
     /// <summary>
     /// Returns the hash of the table's history at a revision. If a history break skipped that revision, returns the hash at the break
@@ -117,7 +117,7 @@ public interface ITableReader
     /// </summary>
     /// <param name="revision">From 0 to <see cref="Revision"/>.</param>
     /// <exception cref="TableClosedException">The store is closed, and the revision is not its last one.</exception>
-    ChainRead ReadChain(long revision);
+    ChainHashLookup ReadChainHash(long revision);
 
     /// <summary>Opens a changelog reader that starts at the given revision.</summary>
     /// <param name="from">The first revision to read. It must be at least 1, and can be greater than <see cref="Revision"/>.</param>
@@ -127,23 +127,23 @@ public interface ITableReader
     /// Samples that map the changelog's revisions to times, oldest first. Every minute that had writes has at least one sample, except
     /// possibly the latest.
     /// </summary>
-    IReadOnlyList<RevisionTime> Times { get; }
+    IReadOnlyList<RevisionTime> RevisionTimes { get; }
 }
 
 /// <summary>The result of reading a single key without opening a view of the table.</summary>
 /// <param name="Revision">A revision at which the key had this value.</param>
 /// <param name="Found">Whether the key exists. If not, the header and value are unset.</param>
-public readonly record struct PointRead(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
+public readonly record struct PointReadResult(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
 
 /// <summary>A stored lease, as in etcd, with the keys that are attached to it.</summary>
 /// <param name="Ttl">Time to live, in seconds.</param>
-/// <param name="Granted">Index of the Raft entry that granted the lease. Distinguishes leases that had the same id.</param>
-public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
+/// <param name="GrantIndex">Index of the Raft entry that granted the lease. Distinguishes leases that had the same id.</param>
+public sealed record TableLease(long Id, long Ttl, long GrantIndex, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
 {
     /// <summary>
-    /// The value of <see cref="Granted"/> for a lease that was granted before the latest history break. Such a lease cannot be renewed.
+    /// The value of <see cref="GrantIndex"/> for a lease that was granted before the latest history break. Such a lease cannot be renewed.
     /// </summary>
-    public const long BeforeBreak = long.MaxValue;
+    public const long GrantedBeforeBreak = long.MaxValue;
 }
 
 /// <summary>A revision and its wall-clock time, used to map times to revisions.</summary>
@@ -153,14 +153,14 @@ public readonly record struct RevisionTime(long Revision, DateTimeOffset Time);
 /// <summary>The result of looking up the running hash of a table's history at a revision.</summary>
 /// <param name="Found">False if the revision was compacted, in which case the hash is unset.</param>
 /// <param name="Chain">The hash. Default at revision 0, because there is no history before the first command.</param>
-/// <param name="Oldest">The oldest revision whose hash is still available. It is 0 only if the table is at revision 0.</param>
-public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest);
+/// <param name="OldestRevision">The oldest revision whose hash is still available. It is 0 only if the table is at revision 0.</param>
+public readonly record struct ChainHashLookup(bool Found, ChainHash Chain, long OldestRevision);
 
 /// <summary>An ordered batch of writes, which the table's store applies atomically. Not thread-safe.</summary>
 public interface ITableBatch : IDisposable
 {
     /// <summary>The counter to which the writer adds this batch's change in table size. Null if the table's size is not tracked.</summary>
-    SizeCounter? Growth => null;
+    TableSizeCounter? SizeDelta => null;
 
     void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value);
 
@@ -175,23 +175,22 @@ public interface ITableBatch : IDisposable
     /// <summary>
     /// Records that a revision overwrote or deleted a key. Call this only if <see cref="ITableStore.KeepsHistory"/> is true.
     /// </summary>
-    void Replace(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
+    void RecordReplaced(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
     {
     }
 
     /// <summary>Stores a lease, or removes it if the TTL is 0.</summary>
-    /// <param name="granted">The index of the Raft entry that granted the lease.</param>
-    void SetLease(long id, long ttl, long granted)
+    /// <param name="grantIndex">The index of the Raft entry that granted the lease.</param>
+    void SetLease(long id, long ttl, long grantIndex)
     {
     }
 
-    /// <summary>Attaches a key to a lease, or detaches it.</summary>
     void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
     }
 
     /// <summary>Stores a <see cref="HiddenRecord"/>; an empty value removes it.</summary>
-    void SetHidden(long id, ReadOnlySpan<byte> value) => throw new NotSupportedException("This store has no hidden records.");
+    void SetHiddenRecord(long id, ReadOnlySpan<byte> value) => throw new NotSupportedException("This store has no hidden records.");
 
     /// <summary>Appends a record to the changelog.</summary>
     /// <param name="revision">Revision the record belongs to.</param>

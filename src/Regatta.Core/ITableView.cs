@@ -6,14 +6,13 @@ namespace Regatta.Core;
 /// </summary>
 public interface ITableView : IDisposable
 {
-    /// <summary>The revision whose state this view shows.</summary>
     long Revision { get; }
 
     /// <summary>
     /// Cancelled when the store starts to close, after which reads throw <see cref="TableClosedException"/>. Closing waits for all open
     /// views, so dispose the view when this happens, even if you are waiting for a client. It is never cancelled for in-memory views.
     /// </summary>
-    CancellationToken Ending => CancellationToken.None;
+    CancellationToken Closing => CancellationToken.None;
 
     /// <summary>Looks one key up without copying its value. False if it does not exist.</summary>
     bool TryGetHeader(ReadOnlySpan<byte> key, out RecordHeader header);
@@ -28,13 +27,13 @@ public interface ITableView : IDisposable
     ITableCursor Scan(KeyRange range);
 
     /// <summary>The table's cached key counts. Null if there is no cache, or if the view's content can still change.</summary>
-    TableCounts? Counts => null;
+    TableKeyCountCache? KeyCountCache => null;
 
     /// <summary>
     /// Returns the value of a <see cref="HiddenRecord"/> (table metadata outside the key space), or empty if there is none. Only views from
     /// <see cref="ITableReader.OpenView"/> support this.
     /// </summary>
-    ReadOnlyMemory<byte> GetHidden(long id) => throw new NotSupportedException("This view has no hidden records.");
+    ReadOnlyMemory<byte> GetHiddenRecord(long id) => throw new NotSupportedException("This view has no hidden records.");
 }
 
 /// <summary>

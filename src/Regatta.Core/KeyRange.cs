@@ -79,11 +79,9 @@ public readonly struct KeyRange
     internal int CompareEnd(KeyRange other) => Kind == other.Kind ? End.Span.SequenceCompareTo(other.End.Span)
         : Kind == KeyRangeKind.From ? 1 : -1;
 
-    /// <summary>Returns a range with the given start key and the same end as this one.</summary>
     public KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
 }
 
-/// <summary>The form of a key range: one key, all keys from a start key on, or a half-open interval.</summary>
 public enum KeyRangeKind : byte
 {
     Single = 0,

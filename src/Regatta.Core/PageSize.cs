@@ -7,10 +7,10 @@ public static class PageSize
     public const int Default = (4 << 20) - (1 << 10);
 
     /// <summary>The size in bytes of a response that contains no records.</summary>
-    internal const int AnswerBytes = 32;
+    internal const int ResponseOverhead = 32;
 
     /// <summary>
     /// The most bytes that a record needs in addition to its key and value. This covers field tags, lengths, two revisions and a version.
     /// </summary>
-    public const int RecordBytes = 48;
+    public const int RecordOverheadBytes = 48;
 }

@@ -17,7 +17,6 @@ public readonly record struct RangeQuery(
     long MinCreateRevision = 0,
     long MaxCreateRevision = 0)
 {
-    /// <summary>Whether the query counts all keys of a range, without a limit or a filter.</summary>
     public bool CountsAll =>
         CountOnly && !Keys.IsSingle && (Limit | MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) == 0;
 }

@@ -15,4 +15,4 @@ public sealed record KeyRecord(ReadOnlyMemory<byte> Key, RecordHeader Header, Re
 
 /// <summary>A record that is imported from another store to populate a new table.</summary>
 /// <param name="LeaseTtl">Time to live of the record's lease, in seconds; 0 if it has none.</param>
-public readonly record struct LoadedRecord(KeyRecord Record, long LeaseTtl);
+public readonly record struct ImportedRecord(KeyRecord Record, long LeaseTtl);

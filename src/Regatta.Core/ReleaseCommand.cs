@@ -4,27 +4,27 @@ namespace Regatta.Core;
 
 /// <summary>
 /// Changes the keys and metadata records of a staged table, or of a ring's copy of it, in one revision. This is the only way to write to
-/// such tables. The command applies only if this is the leader site and the table is at revision <paramref name="Before"/>, so a late or
-/// duplicate command is harmless.
+/// such tables. The command applies only if this is the leader site and the table is at revision <paramref name="BaseRevision"/>, so a late
+/// or duplicate command is harmless.
 /// </summary>
 /// <remarks>
-/// The command that turns staged releases on (<c>Staging.Since == Revision</c>) ignores <paramref name="Before"/>, because clients might
-/// still be writing. It is skipped if the table has already reached the command's revision, or has leases.
+/// The command that turns staged releases on (<c>StagedRevisionScheme.StagedSinceRevision == Revision</c>) ignores
+/// <paramref name="BaseRevision"/>, because clients might still be writing. It is skipped if the table has already reached the command's
+/// revision, or has leases.
 /// </remarks>
 /// <param name="Incarnation">Identifies the table that the command applies to.</param>
 /// <param name="Revision">The table's revision after the command.</param>
 /// <param name="Staging">The table's role in staged releases from this revision on.</param>
-public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long Revision, Staging Staging) : TableCommand
+public sealed record ReleaseCommand(Incarnation Incarnation, long BaseRevision, long Revision, StagedRevisionScheme Staging) : TableCommand
 {
-    public ImmutableArray<HiddenRecord> Records { get; init; } = [];
+    public ImmutableArray<HiddenRecord> HiddenRecords { get; init; } = [];
 
-    /// <summary>The puts and deletes that this command applies to the table's keys.</summary>
     public ImmutableArray<TxnOp> Operations { get; init; } = [];
 
     /// <summary>
     /// Whether this command reverts an aborted release. If so, earlier revisions count as compacted, so that no watch replays that release.
     /// </summary>
-    public bool Retracts { get; init; }
+    public bool RevertsAbortedRelease { get; init; }
 
     /// <summary>
     /// The new site epoch, if the leader site changes at this revision. It is ignored unless it is later than the table's epoch. Staged

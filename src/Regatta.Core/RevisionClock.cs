@@ -10,28 +10,28 @@ namespace Regatta.Core;
 /// </remarks>
 public static class RevisionClock
 {
-    public const long PerSecond = 100_000;
+    public const long RevisionsPerSecond = 100_000;
 
     /// <summary>The tolerated difference between two nodes' clocks: one minute, expressed in revisions.</summary>
-    public const long Skew = 60 * PerSecond;
+    public const long MaxSkewRevisions = 60 * RevisionsPerSecond;
 
     /// <summary>
     /// The clock's maximum value, reached in the year 4561. It keeps a wrong system time from exhausting the revision numbers.
     /// </summary>
-    private const long Last = 8_000_000_000_000_000;
+    private const long MaxRevision = 8_000_000_000_000_000;
 
-    private const long TimeSpanTicks = TimeSpan.TicksPerSecond / PerSecond;
+    private const long TicksPerRevision = TimeSpan.TicksPerSecond / RevisionsPerSecond;
 
     private static readonly DateTimeOffset Start = new(2026, 1, 1, 0, 0, 0, TimeSpan.Zero);
 
-    public static long At(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TimeSpanTicks, 0, Last);
+    public static long At(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TicksPerRevision, 0, MaxRevision);
 
     /// <summary>
     /// Whether the given time can be converted to a revision, which is the case for the years 2026 to 4561. Any other time is certainly
     /// wrong, and <c>At</c> clamps it to that range.
     /// </summary>
-    public static bool RunsAt(DateTimeOffset time) => At(time) is > 0 and < Last;
+    public static bool IsInRange(DateTimeOffset time) => At(time) is > 0 and < MaxRevision;
 
     /// <summary>Converts a number of revisions to a duration, at 10 µs per revision.</summary>
-    public static TimeSpan Duration(long revisions) => TimeSpan.FromTicks(revisions * TimeSpanTicks);
+    public static TimeSpan ToDuration(long revisions) => TimeSpan.FromTicks(revisions * TicksPerRevision);
 }

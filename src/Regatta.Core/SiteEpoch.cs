@@ -8,15 +8,15 @@ namespace Regatta.Core;
 /// </summary>
 /// <param name="Number">0 for the original leader site; increases with each change of the leader site.</param>
 /// <param name="Site">Id of the site that leads; empty for the first epoch.</param>
-/// <param name="By">
+/// <param name="PromotedBy">
 /// Id of the site that started the epoch: the old leader site in a planned handover, <paramref name="Site"/> itself in a forced takeover.
 /// </param>
-public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComparable<SiteEpoch>
+public readonly record struct SiteEpoch(long Number, Guid Site, Guid PromotedBy) : IComparable<SiteEpoch>
 {
     /// <summary>
     /// Whether the new leader site took over without a handover, and so might lack some writes of the former leader site.
     /// </summary>
-    public bool IsForced => Number > 0 && By == Site;
+    public bool IsForced => Number > 0 && PromotedBy == Site;
 
     public static bool operator <(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) < 0;
 
@@ -40,5 +40,6 @@ public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComp
         return new Guid(id, bigEndian: true);
     }
 
-    public int CompareTo(SiteEpoch other) => (Number, Site, IsForced, By).CompareTo((other.Number, other.Site, other.IsForced, other.By));
+    public int CompareTo(SiteEpoch other) =>
+        (Number, Site, IsForced, PromotedBy).CompareTo((other.Number, other.Site, other.IsForced, other.PromotedBy));
 }

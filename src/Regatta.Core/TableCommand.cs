@@ -100,10 +100,10 @@ public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 /// If not 0, the lease is revoked only if the command is appended to the Raft log in this term. This protects a lease that the leader of
 /// another term might have renewed.
 /// </param>
-/// <param name="Granted">
+/// <param name="GrantIndex">
 /// If not 0, the lease is revoked only if it was granted at this Raft index. This protects a newer lease that reuses the id.
 /// </param>
-public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
+public sealed record RevokeLeaseCommand(long Id, long Term, long GrantIndex) : TableCommand;
 
 /// <summary>
 /// Changes the table's leader site by starting a new epoch. From this command's revision on, only the new leader site accepts writes. The
@@ -127,21 +127,21 @@ public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation In
     /// The revision of the table's latest history break, as known when this command was proposed. The command is skipped if another break
     /// has happened since, so concurrent proposals cause only one break. This check does not apply inside a <see cref="ReplicatedBatch"/>.
     /// </summary>
-    public long After { get; init; }
+    public long PreviousBreakRevision { get; init; }
 }
 
 /// <summary>
 /// A batch of consecutive commands from the leader site, which a follower site applies at the same revisions. The whole batch is skipped if
-/// the table has been recreated or is not at revision <paramref name="Before"/>. Each revision is therefore applied exactly once and in
-/// order, even if a batch is proposed repeatedly or by several nodes.
+/// the table has been recreated or is not at revision <paramref name="BaseRevision"/>. Each revision is therefore applied exactly once and
+/// in order, even if a batch is proposed repeatedly or by several nodes.
 /// </summary>
 /// <param name="Incarnation">Identifies the table, as distinct from earlier or later tables with the same name.</param>
-/// <param name="Before">The table's revision immediately before the first command, 0 or more.</param>
+/// <param name="BaseRevision">The table's revision immediately before the first command, 0 or more.</param>
 /// <param name="Commands">The commands in revision order, with none left out. Batches cannot be nested.</param>
-public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, ImmutableArray<TableCommand> Commands) : TableCommand
+public sealed record ReplicatedBatch(Incarnation Incarnation, long BaseRevision, ImmutableArray<TableCommand> Commands) : TableCommand
 {
     /// <summary>Whether this batch is the next one to apply to a table with the given incarnation and revision.</summary>
-    public bool Follows(Incarnation incarnation, long revision) => Incarnation == incarnation && Before == revision;
+    public bool Follows(Incarnation incarnation, long revision) => Incarnation == incarnation && BaseRevision == revision;
 }
 
 /// <summary>
@@ -154,8 +154,8 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 /// </remarks>
 /// <param name="Revision">The snapshot's revision, or 0 to erase the table (see <see cref="Erasure"/>).</param>
 /// <param name="Chain">The running hash of the table's history at that revision.</param>
-/// <param name="Files">Hash of the snapshot's files: equal hashes mean equal state.</param>
-public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 Files) : TableCommand
+/// <param name="FilesHash">Hash of the snapshot's files: equal hashes mean equal state.</param>
+public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 FilesHash) : TableCommand
 {
     /// <summary>The site epoch, which identifies the leader site as of the snapshot's revision.</summary>
     public SiteEpoch Epoch { get; init; }
@@ -166,7 +166,7 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
     /// Creates a command that erases this site's copy of the table by installing an empty snapshot without files. See
     /// <see cref="ITableReader.IsErased"/>.
     /// </summary>
-    public static InstallCommand Erasure(Incarnation incarnation) => new(incarnation, Revision: 0, Chain: default, Files: 0);
+    public static InstallCommand Erasure(Incarnation incarnation) => new(incarnation, Revision: 0, Chain: default, FilesHash: 0);
 
     /// <summary>
     /// Whether this command should be applied to a table in the given state. The incarnations must match. A snapshot is installed only if
@@ -176,7 +176,6 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
         Incarnation == incarnation && (IsErasure ? revision > 0 : (Epoch, Revision).CompareTo((epoch, revision)) > 0);
 }
 
-/// <summary>One operation of a transaction.</summary>
 public abstract record TxnOp
 {
     private TxnOp() { }
@@ -188,10 +187,10 @@ public abstract record TxnOp
         /// <summary>
         /// Whether the key keeps its current value, as with etcd's <c>ignore_value</c>. If so, <see cref="Value"/> is empty.
         /// </summary>
-        public bool KeepsValue { get; init; }
+        public bool IgnoreValue { get; init; }
 
         /// <summary>Whether the key keeps its current lease, as with etcd's <c>ignore_lease</c>. If so, <see cref="Lease"/> is 0.</summary>
-        public bool KeepsLease { get; init; }
+        public bool IgnoreLease { get; init; }
 
         /// <summary>The id of the lease to attach the key to, or 0 for no lease. The key is deleted when the lease ends.</summary>
         public long Lease { get; init; }
@@ -205,13 +204,13 @@ public abstract record TxnOp
         /// Whether the put keeps the key's current value or lease. Such a put causes the transaction to be refused if the key does not
         /// exist.
         /// </summary>
-        internal bool NeedsKey => KeepsValue || KeepsLease;
+        internal bool RequiresExistingKey => IgnoreValue || IgnoreLease;
     }
 
     public sealed record DeleteRange(KeyRange Keys, bool WantPrevious, bool WantCount) : TxnOp;
 
     /// <summary>A range read with the semantics of etcd's API.</summary>
-    public sealed record Select(Selection Selection) : TxnOp;
+    public sealed record Select(EtcdRangeQuery Selection) : TxnOp;
 
     /// <summary>A nested transaction; only in etcd's API.</summary>
     /// <param name="Command">The nested transaction, which follows the rules of etcd's API.</param>

@@ -11,22 +11,22 @@ public readonly record struct TableHash(UInt128 Value)
 {
     // The size of the header that is hashed before each record: key length, value length, create revision, mod revision and version. The
     // lengths mark where the key and the value end.
-    private const int RecordHead = (2 * sizeof(int)) + (3 * sizeof(long));
+    private const int RecordPrefixBytes = (2 * sizeof(int)) + (3 * sizeof(long));
 
     /// <summary>Computes the hash of all records in the view. Takes time proportional to the table's size.</summary>
     /// <exception cref="OperationCanceledException">The token was cancelled. It is checked before each record.</exception>
     public static TableHash Of(ITableView view, CancellationToken cancellationToken)
     {
         var hash = new XxHash128();
-        Span<byte> head = stackalloc byte[RecordHead];
+        Span<byte> prefix = stackalloc byte[RecordPrefixBytes];
         using ITableCursor cursor = view.Scan(KeyRange.From(ReadOnlyMemory<byte>.Empty));
         while (cursor.MoveNext())
         {
             cancellationToken.ThrowIfCancellationRequested();
             ReadOnlySpan<byte> key = cursor.Key;
             ReadOnlySpan<byte> value = cursor.Value;
-            WriteHead(head, key.Length, value.Length, cursor.Header);
-            hash.Append(head);
+            WritePrefix(prefix, key.Length, value.Length, cursor.Header);
+            hash.Append(prefix);
             hash.Append(key);
             hash.Append(value);
             if (cursor.Header.Lease != 0)
@@ -38,12 +38,12 @@ public readonly record struct TableHash(UInt128 Value)
 
     public override string ToString() => Value.ToString("x32");
 
-    private static void WriteHead(Span<byte> head, int keyBytes, int valueBytes, in RecordHeader header)
+    private static void WritePrefix(Span<byte> prefix, int keyBytes, int valueBytes, in RecordHeader header)
     {
-        BinaryPrimitives.WriteInt32LittleEndian(head, keyBytes);
-        BinaryPrimitives.WriteInt32LittleEndian(head[4..], valueBytes);
-        BinaryPrimitives.WriteInt64LittleEndian(head[8..], header.CreateRevision);
-        BinaryPrimitives.WriteInt64LittleEndian(head[16..], header.ModRevision);
-        BinaryPrimitives.WriteInt64LittleEndian(head[24..], header.Version);
+        BinaryPrimitives.WriteInt32LittleEndian(prefix, keyBytes);
+        BinaryPrimitives.WriteInt32LittleEndian(prefix[4..], valueBytes);
+        BinaryPrimitives.WriteInt64LittleEndian(prefix[8..], header.CreateRevision);
+        BinaryPrimitives.WriteInt64LittleEndian(prefix[16..], header.ModRevision);
+        BinaryPrimitives.WriteInt64LittleEndian(prefix[24..], header.Version);
     }
 }

@@ -7,25 +7,24 @@ namespace Regatta.Core;
 /// </summary>
 public sealed class TimeLimit : IDisposable
 {
-    private readonly CancellationTokenSource _over;
-    private readonly CancellationTokenSource _any;
+    private readonly CancellationTokenSource _timeout;
+    private readonly CancellationTokenSource _linked;
 
-    /// <param name="duration">The timeout, counted from now.</param>
-    public TimeLimit(TimeSpan duration, TimeProvider time, params ReadOnlySpan<CancellationToken> others)
+    public TimeLimit(TimeSpan duration, TimeProvider time, params ReadOnlySpan<CancellationToken> linkedTokens)
     {
         // Use the token source's built-in timer, which is safe even if it fires during disposal.
-        _over = new CancellationTokenSource(duration, time);
-        _any = CancellationTokenSource.CreateLinkedTokenSource([_over.Token, .. others]);
+        _timeout = new CancellationTokenSource(duration, time);
+        _linked = CancellationTokenSource.CreateLinkedTokenSource([_timeout.Token, .. linkedTokens]);
     }
 
-    public CancellationToken Token => _any.Token;
+    public CancellationToken Token => _linked.Token;
 
     /// <summary>Sets a new timeout, counted from now. Pass <see cref="Timeout.InfiniteTimeSpan"/> to stop the timer.</summary>
-    public void Restart(TimeSpan duration) => _over.CancelAfter(duration);
+    public void Restart(TimeSpan duration) => _timeout.CancelAfter(duration);
 
     public void Dispose()
     {
-        _any.Dispose();
-        _over.Dispose();
+        _linked.Dispose();
+        _timeout.Dispose();
     }
 }

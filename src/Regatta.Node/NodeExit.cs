@@ -7,5 +7,5 @@ namespace Regatta.Node;
 /// <param name="Reason">A message for the operator.</param>
 public sealed record NodeExit(int Code, string Reason)
 {
-    internal static NodeExit OnRequest { get; } = new(0, "the node was asked to stop");
+    internal static NodeExit Requested { get; } = new(0, "the node was asked to stop");
 }

@@ -18,30 +18,31 @@ namespace Regatta.Node;
 public sealed partial class RegattaNode : IAsyncDisposable
 {
     // How long to wait for the shutdown after a failure. Longer than the ten seconds that a normal shutdown can take.
-    private static readonly TimeSpan FailedStopTime = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan FailureStopTimeout = TimeSpan.FromSeconds(15);
 
     private readonly NodeHost _host;
     private readonly TimeProvider _time;
-    private readonly IGroupHost _groups;
-    private readonly ServedTables _served;
-    private readonly Readiness _readiness;
+    private readonly IGroupHost _groupHost;
+    private readonly ServedTables _servedTables;
+    private readonly NodeReadiness _readiness;
     private readonly ILogger _logger;
-    private readonly CancellationTokenSource _background = new();
+    private readonly CancellationTokenSource _stopping = new();
     private readonly TaskCompletionSource<NodeExit> _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Lock _gate = new();
-    private readonly Task _reconciling;
-    private readonly Task _watching;
-    private Task? _stop;
+    private readonly Task _reconcileTask;
+    private readonly Task _failureMonitor;
+    private Task? _stopTask;
 
-    private RegattaNode(NodeHost host, IServiceProvider parts, ListenAddress rest, ILogger logger)
+    private RegattaNode(NodeHost host, IServiceProvider provider, ListenAddress rest, ILogger logger)
     {
-        (_host, Parts, _logger, _time) = (host, parts, logger, parts.Get<TimeProvider>());
-        (_groups, _served, _readiness) = (parts.Get<IGroupHost>(), parts.Get<ServedTables>(), parts.Get<Readiness>());
-        NodeAddresses addresses = parts.Get<NodeAddresses>();
-        (ApiAddress, EtcdAddresses, RestAddress) = (addresses.Api, addresses.Etcd, rest);
-        ReplicationAddress = parts.Get<GrpcPorts>().ReplicationAddress;
-        _reconciling = parts.Get<FailingLoops>().RunAsync(nameof(TablesStart), () => parts.Get<TablesStart>().RunAsync(_background.Token));
-        _watching = WatchAsync(parts.Get<LoopFailure>().Cause);
+        (_host, Services, _logger, _time) = (host, provider, logger, provider.Get<TimeProvider>());
+        (_groupHost, _servedTables, _readiness) = (provider.Get<IGroupHost>(), provider.Get<ServedTables>(), provider.Get<NodeReadiness>());
+        NodeAddresses addresses = provider.Get<NodeAddresses>();
+        (ApiAddress, EtcdAddresses, RestAddress) = (addresses.ApiAddress, addresses.EtcdPorts, rest);
+        ReplicationAddress = provider.Get<GrpcPorts>().ReplicationAddress;
+        _reconcileTask =
+            provider.Get<FailingLoops>().RunAsync(nameof(TablesStartup), () => provider.Get<TablesStartup>().RunAsync(_stopping.Token));
+        _failureMonitor = StopOnFailureAsync(provider.Get<BackgroundLoopFailure>().Cause);
     }
 
     /// <summary>The address that the node listens on for clients, with the actual port number.</summary>
@@ -59,13 +60,13 @@ public sealed partial class RegattaNode : IAsyncDisposable
     public ListenAddress RestAddress { get; }
 
     /// <summary>The reasons why the node is not ready. Empty if all its tables accept writes.</summary>
-    public IReadOnlyList<string> NotReadyReasons => _readiness.Reasons();
+    public IReadOnlyList<string> NotReadyReasons => _readiness.GetNotReadyReasons();
 
     /// <summary>Completes after everything was closed: after <see cref="StopAsync"/>, or after a failure that stopped the node.</summary>
     public Task<NodeExit> Stopped => _stopped.Task;
 
     /// <summary>The node's service provider. Valid until the node has stopped.</summary>
-    internal IServiceProvider Parts { get; }
+    internal IServiceProvider Services { get; }
 
     /// <summary>
     /// Starts a node. Normally, all undamaged tables accept writes when this returns. Writes become available later if the site has no
@@ -81,58 +82,59 @@ public sealed partial class RegattaNode : IAsyncDisposable
 
     /// <summary>
     /// Stops accepting calls, waits for running calls, and closes all files. This takes at most 10 seconds; cancel
-    /// <paramref name="cutShort"/> to stop sooner. Acknowledged writes are already on disk. Idempotent.
+    /// <paramref name="abortToken"/> to stop sooner. Acknowledged writes are already on disk. Idempotent.
     /// </summary>
-    public Task StopAsync(CancellationToken cutShort = default) => StopOnceAsync(NodeExit.OnRequest, cutShort);
+    public Task StopAsync(CancellationToken abortToken = default) => StopOnceAsync(NodeExit.Requested, abortToken);
 
     public async ValueTask DisposeAsync() => await StopAsync();
 
     internal static async Task<RegattaNode> StartAsync(
         NodeOptions options, NodeEnvironment environment, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
-        string[] problems = [.. OptionRules.Problems(options)];
+        string[] problems = [.. CrossOptionValidator.Validate(options)];
         if (problems.Length > 0)
             throw new NodeStartException(string.Join("; ", problems));
-        RecentLog log = new(loggers, time);
+        RecordingLoggerFactory log = new(loggers, time);
         NodeHost host = new(options, environment, log, time);
-        (IServiceProvider parts, ListenAddress rest) = await host.StartAsync(cancellationToken);
-        RegattaNode node = new(host, parts, rest, log.CreateLogger<RegattaNode>());
-        node.LogStarted(options.RaftNodeId, node.ApiAddress, rest, node._served.Snapshot.Tables.Count);
+        (IServiceProvider provider, ListenAddress rest) = await host.StartAsync(cancellationToken);
+        RegattaNode node = new(host, provider, rest, log.CreateLogger<RegattaNode>());
+        node.LogStarted(options.RaftNodeId, node.ApiAddress, rest, node._servedTables.Snapshot.Tables.Count);
         return node;
     }
 
     // Stops the node when the disk fails, or when a background loop does, such as the one that opens and closes tables.
-    private async Task WatchAsync(Task<string> loopFailure)
+    private async Task StopOnFailureAsync(Task<string> loopFailure)
     {
         // Yield, so that the constructor can store this method's task first. The code below may start a shutdown, which awaits that task.
         await Task.Yield();
-        Task ended = await Task.WhenAny(_groups.Failure, _reconciling, loopFailure);
-        if (_background.IsCancellationRequested)
+        Task completed = await Task.WhenAny(_groupHost.FatalFailure, _reconcileTask, loopFailure);
+        if (_stopping.IsCancellationRequested)
             return;
         // A disk failure also makes the other tasks fail, so report it in preference to their errors.
-        string cause = _groups.Failure.IsCompleted ? await _groups.Failure
-            : ended == loopFailure ? await loopFailure
+        string cause = _groupHost.FatalFailure.IsCompleted ? await _groupHost.FatalFailure
+            : completed == loopFailure ? await loopFailure
             : "the catalogue (the list of tables) "
-                + $"cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}";
-        _served.Close("the node has failed and is stopping: " + cause);
+                + $"cannot be read: {_reconcileTask.Exception?.GetBaseException().Message ?? "its group has stopped"}";
+        _servedTables.Close("the node has failed and is stopping: " + cause);
         LogFailed(cause);
         // Awaiting the shutdown here would deadlock, because the shutdown awaits the current task.
-        _ = StopOnceAsync(new NodeExit(_groups.Membership.IsRemoved ? 0 : 1, cause), CancellationToken.None);
+        _ = StopOnceAsync(new NodeExit(_groupHost.Membership.IsRemoved ? 0 : 1, cause), CancellationToken.None);
     }
 
-    private Task StopOnceAsync(NodeExit exit, CancellationToken cutShort)
+    private Task StopOnceAsync(NodeExit exit, CancellationToken abortToken)
     {
         lock (_gate)
-            return _stop ??= Task.Run(() => StopCoreAsync(exit, cutShort), CancellationToken.None);
+            return _stopTask ??= Task.Run(() => StopCoreAsync(exit, abortToken), CancellationToken.None);
     }
 
-    private async Task StopCoreAsync(NodeExit exit, CancellationToken cutShort)
+    private async Task StopCoreAsync(NodeExit exit, CancellationToken abortToken)
     {
-        _served.Close(ServerError.Stopping.Message);
+        _servedTables.Close(ServerError.Stopping.Message);
         LogStopping(exit.Reason);
         try
         {
-            await CloseAsync(cutShort).WaitAsync(exit.Code == 0 ? Timeout.InfiniteTimeSpan : FailedStopTime, _time, CancellationToken.None);
+            await CloseAsync(abortToken)
+                .WaitAsync(exit.Code == 0 ? Timeout.InfiniteTimeSpan : FailureStopTimeout, _time, CancellationToken.None);
         }
         catch (TimeoutException)
         {
@@ -145,13 +147,13 @@ public sealed partial class RegattaNode : IAsyncDisposable
         }
     }
 
-    private async Task CloseAsync(CancellationToken cutShort)
+    private async Task CloseAsync(CancellationToken abortToken)
     {
-        await _background.CancelAsync();
-        await _host.CloseAsync(cutShort);
-        await _reconciling.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await _watching.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        _background.Dispose();
+        await _stopping.CancelAsync();
+        await _host.CloseAsync(abortToken);
+        await _reconcileTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _failureMonitor.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _stopping.Dispose();
     }
 
     [LoggerMessage(LogLevel.Information, "Node {NodeId} started with {Tables} tables: clients at {Api}, health and metrics at {Rest}")]

@@ -9,10 +9,10 @@ namespace Regatta.Platform;
 /// </summary>
 public sealed partial class BootClock : TimeProvider
 {
-    private const int BootTime = 7;
+    private const int BootTimeClockId = 7;
     private const long NanosecondsPerSecond = 1_000_000_000;
 
-    private static readonly bool IsHere = OperatingSystem.IsLinux();
+    private static readonly bool IsSupported = OperatingSystem.IsLinux();
 
     private BootClock()
     {
@@ -20,14 +20,14 @@ public sealed partial class BootClock : TimeProvider
 
     public static BootClock Instance { get; } = new();
 
-    public override long TimestampFrequency => IsHere ? NanosecondsPerSecond : base.TimestampFrequency;
+    public override long TimestampFrequency => IsSupported ? NanosecondsPerSecond : base.TimestampFrequency;
 
     public override long GetTimestamp()
     {
-        if (!IsHere)
+        if (!IsSupported)
             return base.GetTimestamp();
         // The call fails only on kernels older than Linux 2.6.39, which lack CLOCK_BOOTTIME.
-        return ReadClock(BootTime, out TimeSpec now) == 0
+        return ReadClock(BootTimeClockId, out TimeSpec now) == 0
             ? (now.Seconds * NanosecondsPerSecond) + now.Nanoseconds
             : throw new PlatformNotSupportedException("The kernel has no CLOCK_BOOTTIME.");
     }

@@ -9,7 +9,7 @@ public static class ChildProcess
 {
     /// <summary>Returns the command that starts this program. Call it early: Linux forgets the path once the file is replaced.</summary>
     /// <param name="assembly">The file name of the program's main assembly.</param>
-    public static string[] Command(string assembly)
+    public static string[] GetCommandLine(string assembly)
     {
         if (!RuntimeFeature.IsDynamicCodeSupported || AppContext.GetData("FX_DEPS_FILE") is not string { Length: > 0 })
             return [Environment.ProcessPath!];
@@ -20,13 +20,13 @@ public static class ChildProcess
     }
 
     /// <summary>Asks Linux to end the calling process first when memory runs out, and to leave its memory out of core dumps.</summary>
-    public static void MarkExpendable()
+    public static void MarkAsOomVictim()
     {
-        TrySet("/proc/self/oom_score_adj", "1000");
-        TrySet("/proc/self/coredump_filter", "0");
+        TryWriteProcFile("/proc/self/oom_score_adj", "1000");
+        TryWriteProcFile("/proc/self/coredump_filter", "0");
     }
 
-    private static void TrySet(string path, string value)
+    private static void TryWriteProcFile(string path, string value)
     {
         try
         {

@@ -42,15 +42,12 @@ public static class FileModes
         }
     }
 
-    /// <summary>Gives the target the permissions of the source.</summary>
-    public static void Copy(string source, string target)
+    public static void CopyPermissions(string source, string target)
     {
         if (!OperatingSystem.IsWindows())
             File.SetUnixFileMode(target, File.GetUnixFileMode(source));
     }
 
-    /// <summary>Sets the Unix permissions of a path. Does nothing on Windows.</summary>
-    /// <param name="path">A file or a directory.</param>
     public static void Set(string path, UnixFileMode mode)
     {
         if (!OperatingSystem.IsWindows())

@@ -7,18 +7,18 @@ namespace Regatta.Platform;
 /// <summary>File operations that differ between operating systems. They throw <see cref="IOException"/> on failure. Thread-safe.</summary>
 public static class FileSystem
 {
-    private static readonly TimeSpan ReaderPatience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan RenameRetryTimeout = TimeSpan.FromSeconds(5);
 
     /// <summary>
     /// Whether this operating system lets unprivileged users create a symbolic link to a directory and <see cref="Replace"/> it atomically.
     /// </summary>
     [UnsupportedOSPlatformGuard("windows")]
-    public static bool CanSwitchLinks => !OperatingSystem.IsWindows();
+    public static bool CanReplaceSymlinks => !OperatingSystem.IsWindows();
 
     /// <summary>
     /// Whether Windows file name rules apply, under which names such as <c>NUL</c> and <c>a:b</c> are not ordinary files.
     /// </summary>
-    public static bool HasWindowsNames => OperatingSystem.IsWindows();
+    public static bool HasWindowsNameRules => OperatingSystem.IsWindows();
 
     /// <summary>The access with which a file must be opened for <see cref="Sync"/>.</summary>
     public static FileAccess SyncAccess => OperatingSystem.IsWindows() ? FileAccess.Write : FileAccess.Read;
@@ -29,32 +29,32 @@ public static class FileSystem
     {
         while (!TrySync(file))
         {
-            if (OperatingSystem.IsWindows() || SystemError.Code != LibC.Interrupted)
-                throw SystemError.Last("fsync", path);
+            if (OperatingSystem.IsWindows() || SystemError.Code != LibC.ErrnoInterrupted)
+                throw SystemError.CreateException("fsync", path);
         }
     }
 
     /// <summary>Syncs the whole file system that contains the given directory.</summary>
     /// <returns>False if this is unsupported. It requires Linux 5.8 or later, where <c>syncfs</c> reports errors.</returns>
-    public static bool TrySyncAll(string directory)
+    public static bool TrySyncFileSystem(string directory)
     {
         if (!OperatingSystem.IsLinux() || Environment.OSVersion.Version < new Version(5, 8))
             return false;
         using SafeFileHandle handle = LibC.OpenToRead(directory);
         if (LibC.LinuxSyncFileSystem(handle) != 0)
-            throw SystemError.Last("syncfs", directory);
+            throw SystemError.CreateException("syncfs", directory);
         return true;
     }
 
     /// <summary>Advises Linux to drop a file from the page cache, so that the next read reaches the disk. Does nothing elsewhere.</summary>
-    public static void DropCache(string path)
+    public static void DropFromPageCache(string path)
     {
         if (!OperatingSystem.IsLinux())
             return;
         try
         {
             using SafeFileHandle handle = LibC.OpenToRead(path);
-            _ = LibC.LinuxAdvise(handle, 0, 0, LibC.LinuxDontNeed);
+            _ = LibC.LinuxAdvise(handle, 0, 0, LibC.LinuxFadviseDontNeed);
         }
         catch (IOException)
         {
@@ -70,33 +70,35 @@ public static class FileSystem
     public static void Replace(string source, string target)
     {
         if (OperatingSystem.IsWindows())
-            AfterReaders(() => File.Move(source, target, overwrite: true));
+            RetryWhileInUse(() => File.Move(source, target, overwrite: true));
         else if (LibC.Rename(source, target) != 0)
-            throw SystemError.Last("replacement", target);
+            throw SystemError.CreateException("replacement", target);
     }
 
     /// <summary>Renames a directory without syncing. On Windows, retries for a few seconds while files in it are open.</summary>
     public static void MoveDirectory(string source, string target)
     {
         if (OperatingSystem.IsWindows())
-            AfterReaders(() => Directory.Move(source, target));
+            RetryWhileInUse(() => Directory.Move(source, target));
         else
             Directory.Move(source, target);
     }
 
-    public static void HardLink(string existing, string added)
+    public static void HardLink(string existing, string link)
     {
-        if (!TryHardLink(existing, added))
-            throw SystemError.Last("link", $"{existing} as {added}");
+        if (!TryHardLink(existing, link))
+            throw SystemError.CreateException("link", $"{existing} as {link}");
     }
 
     /// <returns>False if the link was not created, for example because the file system has no hard links.</returns>
-    public static bool TryHardLink(string existing, string added) =>
-        OperatingSystem.IsWindows() ? Kernel32.CreateHardLink(added, existing, 0) : LibC.Link(existing, added) == 0;
+    public static bool TryHardLink(string existing, string link) =>
+        OperatingSystem.IsWindows() ? Kernel32.CreateHardLink(link, existing, 0) : LibC.Link(existing, link) == 0;
 
     /// <summary>Whether a file is a pipe, a socket or a device. Only detected on Linux.</summary>
     public static bool IsSpecial(string file) => OperatingSystem.IsLinux()
-        && (LibC.TryGetStatus(file, HasType, out LibC.FileStatus status) ? !status.IsRegular : throw SystemError.Last("statx", file));
+        && (LibC.TryGetStatus(file, TypeMask, out LibC.FileStatus status)
+            ? !status.IsRegular
+            : throw SystemError.CreateException("statx", file));
 
     /// <summary>Whether a path names a device or an open stream, as <c>/dev/stdout</c> does.</summary>
     public static bool IsDevice(string path) =>
@@ -104,12 +106,12 @@ public static class FileSystem
 
     /// <summary>A file's inode number and creation time, which survive writes and renames but differ in a copy of the file.</summary>
     /// <returns>Null outside Linux, and if the system does not report them.</returns>
-    public static string? IdentityOf(string file)
+    public static string? GetInodeIdentity(string file)
     {
         try
         {
-            return OperatingSystem.IsLinux() && LibC.TryGetStatus(file, HasInode | HasBirth, out LibC.FileStatus status)
-                && (status.Known & HasBirth) != 0
+            return OperatingSystem.IsLinux() && LibC.TryGetStatus(file, InodeMask | BirthTimeMask, out LibC.FileStatus status)
+                && (status.Mask & BirthTimeMask) != 0
                 ? $"{status.Inode} {status.BirthSeconds}.{status.BirthNanoseconds:d9}"
                 : null;
         }
@@ -133,9 +135,9 @@ public static class FileSystem
     /// <summary>
     /// Retries a rename for a few seconds. Windows refuses it while an affected file is open, and virus scanners open every new file.
     /// </summary>
-    private static void AfterReaders(Action rename)
+    private static void RetryWhileInUse(Action rename)
     {
-        if (!SpinWait.SpinUntil(TryRename, ReaderPatience))
+        if (!SpinWait.SpinUntil(TryRename, RenameRetryTimeout))
             rename();
 
         bool TryRename()

@@ -10,18 +10,18 @@ namespace Regatta.Platform;
 /// <remarks>Never pass a variadic argument, such as the mode of <c>open</c>: on Apple's arm64, .NET puts it in the wrong place.</remarks>
 internal static partial class LibC
 {
-    internal const int Interrupted = 4;
-    internal const int BrokenPipe = 32;
-    internal const int LockExclusiveNow = 2 | 4;
-    internal const short Writable = 4;
-    internal const int Hangup = 1;
-    internal const nint DefaultAction = 0;
+    internal const int ErrnoInterrupted = 4;
+    internal const int ErrnoBrokenPipe = 32;
+    internal const int LockExclusiveNonBlocking = 2 | 4;
+    internal const short PollWritable = 4;
+    internal const int SignalHangup = 1;
+    internal const nint DefaultSignalAction = 0;
 
-    internal const int LinuxDontNeed = 4;
+    internal const int LinuxFadviseDontNeed = 4;
     internal const int MacFullSync = 51;
     internal const int MacNotSupported = 45;
 
-    private const int LinuxWorkingDirectory = -100;
+    private const int LinuxAtFdCwd = -100;
 
     internal static int WouldBlock => OperatingSystem.IsMacOS() ? 35 : 11;
 
@@ -32,11 +32,11 @@ internal static partial class LibC
     /// <summary>Opens a path for reading. Unlike .NET's file APIs, this can open directories and locked files.</summary>
     internal static SafeFileHandle OpenToRead(string path) => Open(path, ReadOnlyCloseOnExec) is >= 0 and int descriptor
         ? new SafeFileHandle(descriptor, ownsHandle: true)
-        : throw SystemError.Last("open", path);
+        : throw SystemError.CreateException("open", path);
 
     /// <summary>Reads a file's metadata with <c>statx</c>. Linux only.</summary>
-    internal static bool TryGetStatus(string path, uint wanted, out FileStatus status) =>
-        Status(LinuxWorkingDirectory, path, 0, wanted, out status) == 0;
+    internal static bool TryGetStatus(string path, uint mask, out FileStatus status) =>
+        Status(LinuxAtFdCwd, path, 0, mask, out status) == 0;
 
     [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
     internal static partial int Sync(SafeFileHandle file);
@@ -100,18 +100,18 @@ internal static partial class LibC
     {
         public int Descriptor;
         public short Events;
-        public short Returned;
+        public short ReturnedEvents;
     }
 
     /// <summary><c>struct statx</c>.</summary>
     [StructLayout(LayoutKind.Explicit, Size = 256)]
     internal readonly struct FileStatus
     {
-        public const uint HasType = 0x1;
-        public const uint HasInode = 0x100;
-        public const uint HasBirth = 0x800;
+        public const uint TypeMask = 0x1;
+        public const uint InodeMask = 0x100;
+        public const uint BirthTimeMask = 0x800;
 
-        [FieldOffset(0)] public readonly uint Known;
+        [FieldOffset(0)] public readonly uint Mask;
         [FieldOffset(28)] public readonly ushort Mode;
         [FieldOffset(32)] public readonly ulong Inode;
         [FieldOffset(80)] public readonly long BirthSeconds;

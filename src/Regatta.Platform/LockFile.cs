@@ -21,8 +21,8 @@ public static class LockFile
             // On Windows, FileShare.Read already excludes other writers. On Unix, .NET would map it to a shared lock, so use None there.
             file = FileModes.OpenPrivate(path, FileMode.OpenOrCreate, OperatingSystem.IsWindows() ? FileShare.Read : FileShare.None);
             // Call flock directly, because .NET ignores most errors of its own flock call, and an environment variable can disable it.
-            if (!OperatingSystem.IsWindows() && LibC.Lock(file.SafeFileHandle, LibC.LockExclusiveNow) != 0)
-                throw SystemError.Last("flock", path);
+            if (!OperatingSystem.IsWindows() && LibC.Lock(file.SafeFileHandle, LibC.LockExclusiveNonBlocking) != 0)
+                throw SystemError.CreateException("flock", path);
             file.SetLength(0);
             file.Write(Encoding.ASCII.GetBytes($"{Environment.ProcessId}\n"));
             return file;
@@ -37,7 +37,7 @@ public static class LockFile
     }
 
     /// <returns>The id of the process that holds the lock, or null if the holder has not written its id yet.</returns>
-    public static int? Holder(string path)
+    public static int? ReadOwnerPid(string path)
     {
         using SafeFileHandle file = OperatingSystem.IsWindows() ? File.OpenHandle(path, share: FileShare.ReadWrite) : LibC.OpenToRead(path);
         Span<byte> text = stackalloc byte[16];

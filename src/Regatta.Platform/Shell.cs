@@ -19,21 +19,19 @@ public static class Shell
     public static bool HasProgram(string directory, string name) =>
         File.Exists(Path.Combine(directory, OperatingSystem.IsWindows() ? name + ".exe" : name));
 
-    /// <summary>Returns a shell command that sets an environment variable to a directory.</summary>
-    public static string Export(string variable, string directory) =>
-        OperatingSystem.IsWindows() ? $"$env:{variable} = {Quoted(directory)}" : $"export {variable}={Quoted(directory)}";
+    public static string FormatExport(string variable, string directory) =>
+        OperatingSystem.IsWindows() ? $"$env:{variable} = {Quote(directory)}" : $"export {variable}={Quote(directory)}";
 
-    /// <summary>Returns a shell command that adds this program's directory to the PATH.</summary>
-    public static string ExportThisProgram()
+    public static string FormatPathExport()
     {
-        string line = Export("PATH", AppContext.BaseDirectory) + (OperatingSystem.IsWindows() ? " + \";$env:PATH\"" : ":\"$PATH\"");
+        string line = FormatExport("PATH", AppContext.BaseDirectory) + (OperatingSystem.IsWindows() ? " + \";$env:PATH\"" : ":\"$PATH\"");
         // Also set DOTNET_ROOT if .NET is installed per user, because the executable would not find the runtime otherwise.
         string dotnet = Path.GetFullPath(Path.Combine(RuntimeEnvironment.GetRuntimeDirectory(), "../../.."));
-        string shared = OperatingSystem.IsWindows() ? Environment.GetFolderPath(Environment.SpecialFolder.ProgramFiles) : "/usr/";
-        bool isPrivate = !dotnet.StartsWith(shared, StringComparison.Ordinal) && HasProgram(dotnet, "dotnet");
-        return isPrivate ? $"{line}; {Export("DOTNET_ROOT", dotnet)}" : line;
+        string systemRoot = OperatingSystem.IsWindows() ? Environment.GetFolderPath(Environment.SpecialFolder.ProgramFiles) : "/usr/";
+        bool isUserInstall = !dotnet.StartsWith(systemRoot, StringComparison.Ordinal) && HasProgram(dotnet, "dotnet");
+        return isUserInstall ? $"{line}; {FormatExport("DOTNET_ROOT", dotnet)}" : line;
     }
 
-    private static string Quoted(string directory) =>
+    private static string Quote(string directory) =>
         $"'{Path.TrimEndingDirectorySeparator(directory).Replace("'", OperatingSystem.IsWindows() ? "''" : @"'\''")}'";
 }

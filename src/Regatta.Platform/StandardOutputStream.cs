@@ -48,7 +48,7 @@ public sealed class StandardOutputStream : Stream
             return written;
         throw SystemError.Code is Kernel32.BrokenPipe or Kernel32.PipeClosing or Kernel32.PipeNotConnected
             ? new ClosedPipeException()
-            : SystemError.Last("write", Name);
+            : SystemError.CreateException("write", Name);
     }
 
     private static int WriteOnUnix(ReadOnlySpan<byte> buffer)
@@ -56,12 +56,12 @@ public sealed class StandardOutputStream : Stream
         nint written = LibC.Write(Descriptor, buffer, (nuint)buffer.Length);
         if (written >= 0)
             return (int)written;
-        if (SystemError.Code == LibC.BrokenPipe)
+        if (SystemError.Code == LibC.ErrnoBrokenPipe)
             throw new ClosedPipeException();
-        if (SystemError.Code != LibC.WouldBlock && SystemError.Code != LibC.Interrupted)
-            throw SystemError.Last("write", Name);
+        if (SystemError.Code != LibC.WouldBlock && SystemError.Code != LibC.ErrnoInterrupted)
+            throw SystemError.CreateException("write", Name);
         // Wait until standard output is writable. Another process that shares the terminal may have made it non-blocking.
-        LibC.PollEntry entry = new() { Descriptor = Descriptor, Events = LibC.Writable };
+        LibC.PollEntry entry = new() { Descriptor = Descriptor, Events = LibC.PollWritable };
         _ = LibC.Poll(ref entry, 1, -1);
         return 0;
     }

@@ -11,7 +11,7 @@ internal static class SystemError
     /// Creates an exception for the last failed system call. Its <see cref="Exception.HResult"/> is the errno, as in .NET's own exceptions
     /// on Unix.
     /// </summary>
-    internal static IOException Last(string call, string subject)
+    internal static IOException CreateException(string call, string subject)
     {
         int code = Code;
         return new IOException($"{call} of {subject} failed: {Marshal.GetPInvokeErrorMessage(code)} (errno {code}).", code);

@@ -10,36 +10,35 @@ public static class ThisProcess
     /// <summary>
     /// Windows has no open-file limit to query, so we assume this one. It is well below the 2^24 handles that Windows allows per process.
     /// </summary>
-    private const long OpenFilesOnWindows = 1 << 20;
+    private const long WindowsMaxOpenFiles = 1 << 20;
 
-    /// <summary>Whether the C library is musl, as on Alpine Linux.</summary>
     public static bool UsesMusl => RuntimeInformation.RuntimeIdentifier.Contains("musl", StringComparison.Ordinal);
 
-    /// <summary>Compares the names of environment variables.</summary>
-    public static StringComparer VariableNames => OperatingSystem.IsWindows() ? StringComparer.OrdinalIgnoreCase : StringComparer.Ordinal;
+    public static StringComparer VariableNameComparer =>
+        OperatingSystem.IsWindows() ? StringComparer.OrdinalIgnoreCase : StringComparer.Ordinal;
 
     /// <summary>The soft limit of open files (RLIMIT_NOFILE).</summary>
-    public static long MaxOpenFiles()
+    public static long GetMaxOpenFiles()
     {
         if (OperatingSystem.IsWindows())
-            return OpenFilesOnWindows;
+            return WindowsMaxOpenFiles;
         return LibC.GetLimit(LibC.OpenFilesResource, out LibC.ResourceLimit limit) == 0
             ? (long)Math.Min(limit.Soft, long.MaxValue)
-            : throw SystemError.Last("getrlimit", "open files");
+            : throw SystemError.CreateException("getrlimit", "open files");
     }
 
     /// <summary>Handles SIGHUP instead of ending the process. Call it only once.</summary>
     /// <returns>Null on Windows, where the signal means that the console has closed.</returns>
-    public static PosixSignalRegistration? OnHangup(Action handle)
+    public static PosixSignalRegistration? OnHangup(Action handler)
     {
         if (OperatingSystem.IsWindows())
             return null;
         // .NET installs no handler for a signal that the parent ignores, as nohup does.
-        _ = LibC.SetSignalAction(LibC.Hangup, LibC.DefaultAction);
+        _ = LibC.SetSignalAction(LibC.SignalHangup, LibC.DefaultSignalAction);
         return PosixSignalRegistration.Create(PosixSignal.SIGHUP, context =>
         {
             context.Cancel = true;
-            handle();
+            handler();
         });
     }
 
@@ -57,8 +56,8 @@ public static class ThisProcess
     {
         if (!OperatingSystem.IsWindows() || (Console.IsOutputRedirected && Console.IsErrorRedirected))
             return;
-        Encoding before = Console.OutputEncoding;
+        Encoding original = Console.OutputEncoding;
         Console.OutputEncoding = Encoding.UTF8;
-        AppDomain.CurrentDomain.ProcessExit += (_, _) => Console.OutputEncoding = before;
+        AppDomain.CurrentDomain.ProcessExit += (_, _) => Console.OutputEncoding = original;
     }
 }

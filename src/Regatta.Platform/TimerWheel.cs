@@ -2,7 +2,7 @@ namespace Regatta.Platform;
 
 /// <summary>
 /// Provides timers that wake threads less often than .NET's timers do. Uses a hashed timing wheel (Varghese and Lauck, 1987), with one slot
-/// per tick of <see cref="SharedTicks"/>. Thread-safe.
+/// per tick of <see cref="TimerAlignment"/>. Thread-safe.
 /// </summary>
 /// <remarks>
 /// <para>
@@ -17,17 +17,17 @@ internal static class TimerWheel
 
     // How long after each tick the timer thread wakes. Timers that aim for a tick become due slightly after it, because setting them takes
     // time and due times are rounded up. This delay lets one wake-up fire them all.
-    private const long TickDelayMs = 2;
+    private const long WakeAfterTickMs = 2;
 
     private static readonly object Gate = new();
     private static readonly LinkedList<WheelTimer>[] Slots = [.. Enumerable.Range(0, SlotCount).Select(_ => new LinkedList<WheelTimer>())];
 
     private static Thread? _thread;
 
-    // _tick is the tick in which the timer thread last ran. All timers that were due in earlier ticks have fired. _wakeMs is the time at
-    // which the thread will next wake.
-    private static long _tick;
-    private static long _wakeMs;
+    // _lastProcessedTick is the tick in which the timer thread last ran. All timers that were due in earlier ticks have fired. _wakeAtMs is
+    // the time at which the thread will next wake.
+    private static long _lastProcessedTick;
+    private static long _wakeAtMs;
 
     /// <inheritdoc cref="TimeProvider.CreateTimer"/>
     public static ITimer Create(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
@@ -43,12 +43,12 @@ internal static class TimerWheel
         {
             while (true)
             {
-                long now = SharedTicks.NowMs;
-                (long first, _tick) = (_tick, now / SharedTicks.PeriodMs);
-                _wakeMs = ((_tick + 1) * SharedTicks.PeriodMs) + TickDelayMs;
-                for (long tick = Math.Max(first, _tick - SlotCount + 1); tick <= _tick; tick++)
+                long now = TimerAlignment.NowMs;
+                (long first, _lastProcessedTick) = (_lastProcessedTick, now / TimerAlignment.PeriodMs);
+                _wakeAtMs = ((_lastProcessedTick + 1) * TimerAlignment.PeriodMs) + WakeAfterTickMs;
+                for (long tick = Math.Max(first, _lastProcessedTick - SlotCount + 1); tick <= _lastProcessedTick; tick++)
                     FireDue(Slots[tick % SlotCount], now);
-                Monitor.Wait(Gate, (int)Math.Max(0, _wakeMs - SharedTicks.NowMs));
+                Monitor.Wait(Gate, (int)Math.Max(0, _wakeAtMs - TimerAlignment.NowMs));
             }
         }
     }
@@ -61,23 +61,23 @@ internal static class TimerWheel
             if (timer.DueMs <= now)
                 timer.Fire(now);
             else
-                _wakeMs = Math.Min(_wakeMs, timer.DueMs);
+                _wakeAtMs = Math.Min(_wakeAtMs, timer.DueMs);
         }
     }
 
-    private static void Add(LinkedListNode<WheelTimer> place)
+    private static void Add(LinkedListNode<WheelTimer> node)
     {
-        (long due, long tick) = (place.Value.DueMs, place.Value.DueMs / SharedTicks.PeriodMs);
-        Slots[tick % SlotCount].AddLast(place);
+        (long due, long tick) = (node.Value.DueMs, node.Value.DueMs / TimerAlignment.PeriodMs);
+        Slots[tick % SlotCount].AddLast(node);
         if (_thread is null)
         {
             Thread thread = new(Run) { IsBackground = true, Name = "timers" };
             thread.UnsafeStart();
             _thread = thread;
         }
-        else if (tick == _tick && due < _wakeMs)
+        else if (tick == _lastProcessedTick && due < _wakeAtMs)
         {
-            _wakeMs = due;
+            _wakeAtMs = due;
             Monitor.Pulse(Gate);
         }
     }
@@ -85,7 +85,7 @@ internal static class TimerWheel
     /// <summary>One timer on the wheel. Its state is guarded by <c>Gate</c>.</summary>
     private sealed class WheelTimer(TimerCallback callback, object? state) : ITimer, IThreadPoolWorkItem
     {
-        private LinkedListNode<WheelTimer>? _place;
+        private LinkedListNode<WheelTimer>? _node;
         private long _periodMs;
         private volatile bool _isDisposed;
 
@@ -102,7 +102,7 @@ internal static class TimerWheel
                     return false;
                 _periodMs = periodMs;
                 // Add 1 ms so that the timer never fires early, because NowMs is rounded down.
-                Move(delay == Timeout.Infinite ? null : SharedTicks.NowMs + delay + 1);
+                Reschedule(delay == Timeout.Infinite ? null : TimerAlignment.NowMs + delay + 1);
                 return true;
             }
         }
@@ -112,7 +112,7 @@ internal static class TimerWheel
         /// </summary>
         public void Fire(long now)
         {
-            Move(_periodMs > 0 ? now + _periodMs - ((now - DueMs) % _periodMs) : null);
+            Reschedule(_periodMs > 0 ? now + _periodMs - ((now - DueMs) % _periodMs) : null);
             ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
         }
 
@@ -127,7 +127,7 @@ internal static class TimerWheel
             lock (Gate)
             {
                 _isDisposed = true;
-                Move(dueMs: null);
+                Reschedule(dueMs: null);
             }
         }
 
@@ -137,13 +137,13 @@ internal static class TimerWheel
             return default;
         }
 
-        private void Move(long? dueMs)
+        private void Reschedule(long? dueMs)
         {
-            _place?.List?.Remove(_place);
+            _node?.List?.Remove(_node);
             if (dueMs is not { } due)
                 return;
             DueMs = due;
-            Add(_place ??= new(this));
+            Add(_node ??= new(this));
         }
     }
 }

@@ -14,21 +14,21 @@ namespace Regatta.Raft.DotNext;
 internal sealed class AppendDeadline : IDisposable
 {
     private readonly Lock _gate = new();
-    private readonly CancellationTokenSource _over = new();
+    private readonly CancellationTokenSource _cancellation = new();
     private readonly IPeer _peer;
     private readonly GroupOptions _options;
     private readonly TimeProvider _time;
-    private readonly ITimer _timer;
-    private CancellationTokenRegistration _caller;
-    private long _began;
-    private bool _isRunning;
-    private bool _isArmed;
+    private readonly ITimer _timeoutTimer;
+    private CancellationTokenRegistration _callerRegistration;
+    private long _startedAt;
+    private bool _isRequestInFlight;
+    private bool _isTimerArmed;
 
     public AppendDeadline(IPeer peer, GroupOptions options, TimeProvider time)
     {
         (_peer, _options, _time) = (peer, options, time);
-        _timer = time.CreateTimer(
-            static state => ((AppendDeadline)state!).Look(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        _timeoutTimer = time.CreateTimer(
+            static state => ((AppendDeadline)state!).CheckTimeout(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
     /// <summary>Starts the timeout for a request.</summary>
@@ -38,57 +38,57 @@ internal sealed class AppendDeadline : IDisposable
     {
         lock (_gate)
         {
-            (_isRunning, _began) = (true, _time.GetTimestamp());
+            (_isRequestInFlight, _startedAt) = (true, _time.GetTimestamp());
             // A timer left running by the previous request needs no reset. It fires early, and then re-arms itself for the remaining time.
-            if (!_isArmed)
-                Arm(Patience(_options));
+            if (!_isTimerArmed)
+                Arm(GetIdleTimeout(_options));
         }
 
-        _caller = token.UnsafeRegister(static over => ((CancellationTokenSource)over!).Cancel(), _over);
-        return _over.Token;
+        _callerRegistration = token.UnsafeRegister(static source => ((CancellationTokenSource)source!).Cancel(), _cancellation);
+        return _cancellation.Token;
     }
 
     /// <summary>Stops the timeout when the request has ended.</summary>
     /// <returns>True if this object can be reused; false if the request timed out or was cancelled.</returns>
     public bool TryEnd()
     {
-        _caller.Dispose();
+        _callerRegistration.Dispose();
         lock (_gate)
         {
-            _isRunning = false;
-            return !_over.IsCancellationRequested;
+            _isRequestInFlight = false;
+            return !_cancellation.IsCancellationRequested;
         }
     }
 
     public void Dispose()
     {
         lock (_gate)
-            _isRunning = false;
-        _timer.Dispose();
-        _over.Dispose();
+            _isRequestInFlight = false;
+        _timeoutTimer.Dispose();
+        _cancellation.Dispose();
     }
 
     /// <summary>How long to wait for a member that sends nothing at all.</summary>
-    public static TimeSpan Patience(GroupOptions options) => options.MaxElectionTimeout;
+    public static TimeSpan GetIdleTimeout(GroupOptions options) => options.MaxElectionTimeout;
 
-    private void Look()
+    private void CheckTimeout()
     {
         lock (_gate)
         {
-            _isArmed = false;
-            if (!_isRunning)
+            _isTimerArmed = false;
+            if (!_isRequestInFlight)
                 return;
-            TimeSpan elapsed = _time.GetElapsedTime(_began);
-            TimeSpan silence = _peer.TimeSinceLastMessage < elapsed ? _peer.TimeSinceLastMessage : elapsed;
-            TimeSpan left = Patience(_options) - silence;
-            if (_options.AppendTimeout - elapsed < left)
-                left = _options.AppendTimeout - elapsed;
-            if (left > TimeSpan.Zero)
-                Arm(left);
+            TimeSpan elapsed = _time.GetElapsedTime(_startedAt);
+            TimeSpan idleTime = _peer.TimeSinceLastMessage < elapsed ? _peer.TimeSinceLastMessage : elapsed;
+            TimeSpan remaining = GetIdleTimeout(_options) - idleTime;
+            if (_options.AppendTimeout - elapsed < remaining)
+                remaining = _options.AppendTimeout - elapsed;
+            if (remaining > TimeSpan.Zero)
+                Arm(remaining);
             else
-                _ = _over.CancelAsync(); // Marks the token as cancelled now, but runs its callbacks later, outside the lock.
+                _ = _cancellation.CancelAsync(); // Marks the token as cancelled now, but runs its callbacks later, outside the lock.
         }
     }
 
-    private void Arm(TimeSpan left) => _isArmed = _timer.Change(left, Timeout.InfiniteTimeSpan);
+    private void Arm(TimeSpan remaining) => _isTimerArmed = _timeoutTimer.Change(remaining, Timeout.InfiniteTimeSpan);
 }

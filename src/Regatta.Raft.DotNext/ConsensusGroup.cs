@@ -13,36 +13,37 @@ namespace Regatta.Raft.DotNext;
 /// Implements one Raft group on top of the DotNext library's <c>RaftCluster</c>. DotNext handles elections, replication and commits;
 /// Regatta supplies the log and the transport.
 /// </summary>
-internal sealed class ConsensusGroup : RaftCluster<GroupMember>
+internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
 {
-    private static readonly TimeSpan CampaignStart = TimeSpan.FromMilliseconds(10);
-    private static readonly TimeSpan CampaignTry = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan CampaignDelay = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan CampaignAttemptTimeout = TimeSpan.FromMilliseconds(500);
 
     // A timestamp in the distant past. We cannot use zero: timestamps count from boot, so zero is recent on a machine that has just
     // started.
-    private static readonly Timestamp LongAgo = Unsafe.BitCast<long, Timestamp>(long.MinValue / 16);
+    private static readonly Timestamp DistantPast = Unsafe.BitCast<long, Timestamp>(long.MinValue / 16);
 
-    private readonly GroupMember[] _members;
+    private readonly GroupMemberProxy[] _members;
     private readonly EntryLog _entries;
     private readonly TimeProvider _time;
     private readonly GroupOptions _options;
     private readonly ILogger _logger;
-    private volatile int _campaigns;
-    private long _wantedAt;
+    private volatile int _isCampaigning;
+    private long _broadcastRequestedAt;
 
     [SetsRequiredMembers]
-    public ConsensusGroup(GroupLog log, EngineContext node, GroupReplica replica, ILogger logger)
+    public ConsensusGroup(DotNextLogAdapter log, EngineContext node, GroupReplica replica, ILogger logger)
         : base(new Configuration(node.Options, node.Members.IsPreferredLeader(replica.GroupId)))
     {
         AuditTrail = log;
-        LastHeardOfLeader(this) = LongAgo;
-        MemberContext context = new(log, node.Members.Ids.Length, () => Leader, () => _campaigns != 0, Broadcast, node.Options, node.Time)
+        LastLeaderContact(this) = DistantPast;
+        MemberContext context = new(
+            log, node.Members.Ids.Length, () => Leader, () => _isCampaigning != 0, BroadcastAppendEntries, node.Options, node.Time)
         {
             Trace = log.Entries.Trace,
-            DefersElection = replica.DefersElection,
-            HeardOfTerm = (node, term) => _ = FollowTermAsync(node, term),
+            ShouldDeferElection = replica.ShouldDeferElection,
+            OnHigherTerm = (node, term) => _ = OnHigherTermAsync(node, term),
         };
-        _members = [.. node.Members.Ids.Select(id => new GroupMember(replica.GroupId, id, node.Members.Peer(id), context))];
+        _members = [.. node.Members.Ids.Select(id => new GroupMemberProxy(replica.GroupId, id, node.Members.GetPeer(id), context))];
         _entries = log.Entries;
         _time = node.Time;
         _options = node.Options;
@@ -54,7 +55,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 
     /// <summary>Whether this node is the leader and has applied all entries that were in its log when it was elected.</summary>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
-    public bool Leads => !LeadershipToken.IsCancellationRequested;
+    public bool IsLeader => !LeadershipToken.IsCancellationRequested;
 
     protected override ILogger Logger => _logger;
 
@@ -67,14 +68,14 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         ConfigurationChangeScope scope = await ChangeConfigurationAsync(token).ConfigureAwait(false);
         await using (scope.ConfigureAwait(false))
         {
-            foreach (GroupMember member in _members)
+            foreach (GroupMemberProxy member in _members)
                 scope.MarkAsAdded(member);
         }
 
-        if (_members is [var only])
+        if (_members is [var soleMember])
         {
-            long term = await AuditTrail.IncrementTermAsync(only.Id, token).ConfigureAwait(false);
-            _entries.Trace?.Won(_entries.Group, term);
+            long term = await AuditTrail.IncrementTermAsync(soleMember.Id, token).ConfigureAwait(false);
+            _entries.Trace?.RecordElected(_entries.Group, term);
         }
 
         await base.StartAsync(token).ConfigureAwait(false);
@@ -84,9 +85,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     public async ValueTask<byte[]> OnVoteAsync(long from, VoteRequest vote, CancellationToken token)
     {
         ForgetLeader(vote.IsTransfer);
-        if (IsFar(vote.Term))
-            return RaftMessages.EncodeVoteReply(await ApproachAsync(from, token).ConfigureAwait(false), 0);
-        Result<bool> reply = await VoteAsync(GroupMember.IdOf(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
+        if (IsTermTooFarAhead(vote.Term))
+            return RaftMessages.EncodeVoteReply(await AdvanceTermAsync(from, token).ConfigureAwait(false), 0);
+        Result<bool> reply = await VoteAsync(GroupMemberProxy.ToMemberId(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
             .ConfigureAwait(false);
         return RaftMessages.EncodeVoteReply(reply.Term, reply.Value ? 1 : 0);
     }
@@ -95,31 +96,32 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     {
         if (vote.IsTransfer && vote.Term > _entries.Term && _entries.IsUpToDate(vote.LastIndex, vote.LastTerm))
             return RaftMessages.EncodeVoteReply(_entries.Term, (long)PreVoteResult.Accepted);
-        ForgetLeader(isAsked: false);
-        Result<PreVoteResult> reply = await PreVoteAsync(GroupMember.IdOf(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
-            .ConfigureAwait(false);
+        ForgetLeader(force: false);
+        Result<PreVoteResult> reply =
+            await PreVoteAsync(GroupMemberProxy.ToMemberId(from), vote.Term, vote.LastIndex, vote.LastTerm, 0, token)
+                .ConfigureAwait(false);
         return RaftMessages.EncodeVoteReply(reply.Term, (long)reply.Value);
     }
 
     public async ValueTask<AppendReply> OnAppendAsync(long from, AppendRequest request, CancellationToken token)
     {
-        if (IsFar(request.Term))
+        if (IsTermTooFarAhead(request.Term))
         {
-            ForgetLeader(isAsked: true);
-            return new AppendReply(await ApproachAsync(from, token).ConfigureAwait(false), HeartbeatResult.Rejected, _entries.Last);
+            ForgetLeader(force: true);
+            return new AppendReply(await AdvanceTermAsync(from, token).ConfigureAwait(false), HeartbeatResult.Rejected, _entries.LastIndex);
         }
 
-        request = AfterSnapshot(request);
+        request = SkipCompacted(request);
         Result<ReplicationStatus> reply = await AppendEntriesAsync(
-            GroupMember.IdOf(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex, request.PreviousTerm,
-            request.Commit, 0, token).ConfigureAwait(false);
+            GroupMemberProxy.ToMemberId(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex,
+            request.PreviousTerm, request.Commit, 0, token).ConfigureAwait(false);
         // DotNext's reply carries this node's term from before the request, which may be out of date. If the request succeeded, this node
         // has adopted the leader's term, so reply with that term instead.
         if (reply.Value.Result is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm)
         {
-            long matched = request.PreviousIndex + request.Entries.Length;
-            _entries.Trace?.Matched(_entries.Group, request.Term, matched);
-            await _entries.OnMatchedAsync(request.Term, matched).ConfigureAwait(false);
+            long matchIndex = request.PreviousIndex + request.Entries.Length;
+            _entries.Trace?.RecordAckSent(_entries.Group, request.Term, matchIndex);
+            await _entries.OnMatchedAsync(request.Term, matchIndex).ConfigureAwait(false);
             return new AppendReply(request.Term, reply.Value.Result, reply.Value.LastIndex);
         }
 
@@ -128,46 +130,46 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 
     /// <summary>Starts an election immediately, because the current leader has asked this node to take over.</summary>
     /// <returns>True if this node became the leader in time.</returns>
-    public async Task<bool> CampaignAsync(TimeSpan time, CancellationToken token)
+    public async Task<bool> CampaignAsync(TimeSpan timeout, CancellationToken token)
     {
         // Allow only one campaign at a time. A campaign temporarily shortens the election timeout, and a concurrent one would restore the
         // wrong value.
-        if (Interlocked.Exchange(ref _campaigns, 1) != 0)
-            return Leads;
-        long began = _time.GetTimestamp();
+        if (Interlocked.Exchange(ref _isCampaigning, 1) != 0)
+            return IsLeader;
+        long startedAt = _time.GetTimestamp();
         try
         {
             while (true)
             {
                 await StartElectionAsync(token).ConfigureAwait(false);
-                long tried = _time.GetTimestamp();
-                while (!Leads && _time.GetElapsedTime(tried) < CampaignTry)
-                    await Task.Delay(CampaignStart, _time, token).ConfigureAwait(false);
-                if (Leads || _time.GetElapsedTime(began) >= time)
-                    return Leads;
+                long attemptedAt = _time.GetTimestamp();
+                while (!IsLeader && _time.GetElapsedTime(attemptedAt) < CampaignAttemptTimeout)
+                    await Task.Delay(CampaignDelay, _time, token).ConfigureAwait(false);
+                if (IsLeader || _time.GetElapsedTime(startedAt) >= timeout)
+                    return IsLeader;
             }
         }
         finally
         {
-            _campaigns = 0;
+            _isCampaigning = 0;
         }
     }
 
     /// <summary>The timestamp of DotNext's last AppendEntries broadcast, or 0 if there was none.</summary>
-    public long LastBroadcast => _members.Max(static member => member.AskedAt);
+    public long LastBroadcastAt => _members.Max(static member => member.LastAppendAt);
 
     /// <summary>Starts an AppendEntries broadcast now, or right after the running one. Does nothing on a follower.</summary>
-    public void Broadcast()
+    public void BroadcastAppendEntries()
     {
         if (Leader is not { IsRemote: false })
             return;
-        RequestBroadcast();
+        RecordBroadcastRequest();
         _ = BroadcastAsync();
     }
 
     /// <summary>
     /// Runs the leader's periodic work. Starts an AppendEntries broadcast if entries are uncommitted, no quorum has answered recently, or
-    /// the broadcast interval has elapsed. Otherwise, the cheaper <see cref="Heartbeats"/> are enough.
+    /// the broadcast interval has elapsed. Otherwise, the cheaper <see cref="HeartbeatBatcher"/> are enough.
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     /// <returns>
@@ -177,24 +179,22 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public bool Tick(long now)
     {
-        long? led = LastQuorumContact();
-        if (!Leads && Leader is not { IsRemote: false })
+        long? quorumContact = GetLastQuorumContact();
+        if (!IsLeader && Leader is not { IsRemote: false })
             return false;
-        long broadcast = LastBroadcast;
-        long wanted = Volatile.Read(ref _wantedAt);
-        bool isStuck = wanted > broadcast && _time.GetElapsedTime(wanted, now) >= _options.ElectionTimeout;
-        bool isFollowed = led is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
-        bool isQuiet = isFollowed && _entries.Commit == _entries.Last;
+        long broadcastAt = LastBroadcastAt;
+        long requestedAt = Volatile.Read(ref _broadcastRequestedAt);
+        bool isStuck = requestedAt > broadcastAt && _time.GetElapsedTime(requestedAt, now) >= _options.ElectionTimeout;
+        bool hasQuorum = quorumContact is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
+        bool isIdle = hasQuorum && _entries.CommitIndex == _entries.LastIndex;
         // If we asked DotNext for a broadcast and none has started since (wanted > broadcast), ask again. DotNext can miss a request that
         // arrives just as another broadcast begins.
-        if (!isQuiet || wanted > broadcast || _time.GetElapsedTime(broadcast, now) >= _options.BroadcastInterval)
-            Broadcast();
-        return isQuiet && !isStuck;
+        if (!isIdle || requestedAt > broadcastAt || _time.GetElapsedTime(broadcastAt, now) >= _options.IdleAppendInterval)
+            BroadcastAppendEntries();
+        return isIdle && !isStuck;
     }
 
-    /// <summary>Whether the given node needs a heartbeat, because this leader has sent it nothing recently.</summary>
-    /// <param name="now">The current timestamp.</param>
-    public bool IsDue(long node, long now) => MemberOn(node).IsDue(now);
+    public bool IsHeartbeatDue(long node, long now) => GetMember(node).IsHeartbeatDue(now);
 
     /// <summary>
     /// Handles a follower's reply to a heartbeat. DotNext does not see these replies. So if the follower refused the heartbeat, this starts
@@ -204,12 +204,12 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     public void OnHeartbeatReply(long node, long term, HeartbeatReply reply, long sentAt)
     {
         if (reply.Term == term)
-            MemberOn(node).Followed.Note(term, sentAt);
+            GetMember(node).Contact.Record(term, sentAt);
         if (reply.Term > term)
             // The follower is in a higher term, so this node must step down and adopt that term.
-            _ = FollowTermAsync(node, TermBound.Of(reply.Term, term));
+            _ = OnHigherTermAsync(node, TermBound.Clamp(reply.Term, term));
         else if (reply is { Term: > 0, IsAccepted: false })
-            Broadcast();
+            BroadcastAppendEntries();
     }
 
     /// <summary>
@@ -220,9 +220,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// therefore call it again whenever it completes synchronously.
     /// </remarks>
     /// <exception cref="NotLeaderException">This node is not the leader, or lost its leadership while waiting.</exception>
-    public ValueTask ConfirmLeadershipAsync(CancellationToken token) => WaitForOneAsync(() =>
+    public ValueTask ConfirmLeadershipAsync(CancellationToken token) => WaitForBroadcastAsync(() =>
     {
-        RequestBroadcast();
+        RecordBroadcastRequest();
         return ForceReplicationAsync(token);
     });
 
@@ -236,29 +236,29 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// </remarks>
     /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
-    public long? LastQuorumContact()
+    public long? GetLastQuorumContact()
     {
         long now = _time.GetTimestamp();
         long term = _entries.Term;
-        Span<long> followed = stackalloc long[_members.Length];
+        Span<long> contacts = stackalloc long[_members.Length];
         for (int i = 0; i < _members.Length; i++)
-            followed[i] = _members[i].IsRemote ? _members[i].Followed.In(term) ?? long.MinValue : now;
-        followed.Sort();
-        long contact = followed[(_members.Length - 1) / 2];
-        return contact > long.MinValue && Leads ? contact : null;
+            contacts[i] = _members[i].IsRemote ? _members[i].Contact.GetContactTimeInTerm(term) ?? long.MinValue : now;
+        contacts.Sort();
+        long contact = contacts[(_members.Length - 1) / 2];
+        return contact > long.MinValue && IsLeader ? contact : null;
     }
 
     /// <summary>
     /// Waits for an AppendEntries broadcast by calling <c>wait</c>. A race in DotNext can make <c>wait</c> return without waiting, so it is
     /// called again whenever it completes synchronously.
     /// </summary>
-    internal static async ValueTask WaitForOneAsync(Func<ValueTask> wait)
+    internal static async ValueTask WaitForBroadcastAsync(Func<ValueTask> wait)
     {
-        bool waited = false;
-        while (!waited)
+        bool hasWaited = false;
+        while (!hasWaited)
         {
             ValueTask broadcast = wait();
-            waited = !broadcast.IsCompletedSuccessfully;
+            hasWaited = !broadcast.IsCompletedSuccessfully;
             await broadcast.ConfigureAwait(false);
         }
     }
@@ -271,26 +271,26 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// By default, DotNext refuses to vote until this node's own randomized timeout expires. The first node to time out would therefore get
     /// no votes, even if it is the only one whose log is up to date.
     /// </remarks>
-    /// <param name="isAsked">True to forget the leader even if it is not silent, for example during a leadership transfer.</param>
-    private void ForgetLeader(bool isAsked)
+    /// <param name="force">True to forget the leader even if it is not silent, for example during a leadership transfer.</param>
+    private void ForgetLeader(bool force)
     {
-        if (isAsked || LastHeardOfLeader(this).Elapsed >= _options.ElectionTimeout)
-            LastHeardOfLeader(this) = LongAgo;
+        if (force || LastLeaderContact(this).Elapsed >= _options.ElectionTimeout)
+            LastLeaderContact(this) = DistantPast;
     }
 
     /// <summary>
     /// Whether a received term exceeds this node's term by more than the increase that <see cref="TermBound"/> allows per message.
     /// </summary>
-    private bool IsFar(long term) => TermBound.Of(term, _entries.Term) < term;
+    private bool IsTermTooFarAhead(long term) => TermBound.Clamp(term, _entries.Term) < term;
 
     /// <summary>
-    /// Catches up with a sender whose term is too far ahead to adopt at once. Raises this node's term by <c>TermBound.Step</c>, the maximum
-    /// increase per message.
+    /// Catches up with a sender whose term is too far ahead to adopt at once. Raises this node's term by <c>TermBound.MaxIncrease</c>, the
+    /// maximum increase per message.
     /// </summary>
     /// <returns>This node's new term.</returns>
-    private async ValueTask<long> ApproachAsync(long from, CancellationToken token)
+    private async ValueTask<long> AdvanceTermAsync(long from, CancellationToken token)
     {
-        await TakeTermAsync(from, _entries.Term + TermBound.Step, token).ConfigureAwait(false);
+        await AdoptTermAsync(from, _entries.Term + TermBound.MaxIncrease, token).ConfigureAwait(false);
         return _entries.Term;
     }
 
@@ -299,12 +299,12 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// has answered. Without this method, a candidate that is two terms behind would be refused forever, and so would a leader whose slow
     /// follower is in a higher term.
     /// </summary>
-    private async Task FollowTermAsync(long from, long term)
+    private async Task OnHigherTermAsync(long from, long term)
     {
         try
         {
-            ForgetLeader(isAsked: true);
-            await TakeTermAsync(from, term, LifecycleToken).ConfigureAwait(false);
+            ForgetLeader(force: true);
+            await AdoptTermAsync(from, term, LifecycleToken).ConfigureAwait(false);
         }
         catch (Exception)
         {
@@ -317,20 +317,20 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// Makes DotNext adopt a higher term by passing it a fake vote request. The request's last log index and term are -1, so DotNext never
     /// grants the vote.
     /// </summary>
-    private ValueTask<Result<bool>> TakeTermAsync(long from, long term, CancellationToken token) =>
-        VoteAsync(GroupMember.IdOf(from), term, lastLogIndex: -1, lastLogTerm: -1, 0, token);
+    private ValueTask<Result<bool>> AdoptTermAsync(long from, long term, CancellationToken token) =>
+        VoteAsync(GroupMemberProxy.ToMemberId(from), term, lastLogIndex: -1, lastLogTerm: -1, 0, token);
 
     /// <summary>
     /// Records the time at which we asked DotNext for an AppendEntries broadcast, so that <c>Tick</c> can detect one that never starts. If
     /// an earlier request is still pending, its time is kept.
     /// </summary>
-    private void RequestBroadcast()
+    private void RecordBroadcastRequest()
     {
-        if (Volatile.Read(ref _wantedAt) <= LastBroadcast)
-            Volatile.Write(ref _wantedAt, _time.GetTimestamp());
+        if (Volatile.Read(ref _broadcastRequestedAt) <= LastBroadcastAt)
+            Volatile.Write(ref _broadcastRequestedAt, _time.GetTimestamp());
     }
 
-    private GroupMember MemberOn(long node) => Array.Find(_members, member => member.NodeId == node)
+    private GroupMemberProxy GetMember(long node) => Array.Find(_members, member => member.NodeId == node)
         ?? throw new ArgumentOutOfRangeException(nameof(node), node, "The node is not a member of this site.");
 
     private async Task BroadcastAsync()
@@ -349,16 +349,16 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// Removes from a request the entries that this node has already compacted. Their terms are no longer known, so DotNext would see a
     /// mismatch and refuse the request forever. This can happen when this node's snapshot is newer than the leader's.
     /// </summary>
-    private AppendRequest AfterSnapshot(in AppendRequest request)
+    private AppendRequest SkipCompacted(in AppendRequest request)
     {
         (long snapshotIndex, long snapshotTerm) = _entries.Snapshot;
         if (request.PreviousIndex >= snapshotIndex)
             return request;
-        int known = (int)Math.Min(snapshotIndex - request.PreviousIndex, request.Entries.Length);
+        int skipCount = (int)Math.Min(snapshotIndex - request.PreviousIndex, request.Entries.Length);
         // The snapshot's last entry becomes the request's previous entry. If the leader sent that entry, use the term that it sent, so that
         // DotNext can still detect a mismatch with our snapshot.
-        long term = request.PreviousIndex + known == snapshotIndex ? request.Entries[known - 1].Term : snapshotTerm;
-        return request with { PreviousIndex = snapshotIndex, PreviousTerm = term, Entries = request.Entries[known..] };
+        long term = request.PreviousIndex + skipCount == snapshotIndex ? request.Entries[skipCount - 1].Term : snapshotTerm;
+        return request with { PreviousIndex = snapshotIndex, PreviousTerm = term, Entries = request.Entries[skipCount..] };
     }
 
     /// <summary>
@@ -370,10 +370,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         // Start no election if this node has already won one and is just not ready to serve yet.
         if (Leader is { IsRemote: false })
             return;
-        int usual = ElectionTimeoutMilliseconds(this);
+        int savedTimeout = ElectionTimeoutMilliseconds(this);
         try
         {
-            ElectionTimeoutMilliseconds(this) = (int)CampaignStart.TotalMilliseconds;
+            ElectionTimeoutMilliseconds(this) = (int)CampaignDelay.TotalMilliseconds;
             if (await EnableStandbyModeAsync(token).ConfigureAwait(false))
                 // This must not be cancelled, because a node left in standby mode never starts an election again.
                 await RevertToNormalModeAsync(CancellationToken.None).ConfigureAwait(false);
@@ -381,32 +381,32 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         finally
         {
             // Restore the normal timeout, so that the candidate has enough time to collect votes.
-            ElectionTimeoutMilliseconds(this) = usual;
+            ElectionTimeoutMilliseconds(this) = savedTimeout;
         }
     }
 
     // The next two accessors reach private fields of DotNext. Its version is pinned, and the leadership transfer tests fail if the fields
     // disappear.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "electionTimeout")]
-    private static extern ref int ElectionTimeoutMilliseconds(RaftCluster<GroupMember> cluster);
+    private static extern ref int ElectionTimeoutMilliseconds(RaftCluster<GroupMemberProxy> cluster);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "lastUpdated")]
-    private static extern ref Timestamp LastHeardOfLeader(RaftCluster<GroupMember> cluster);
+    private static extern ref Timestamp LastLeaderContact(RaftCluster<GroupMemberProxy> cluster);
 
     /// <summary>DotNext's timeouts and settings for one group, derived from <c>GroupOptions</c>.</summary>
     private sealed class Configuration(GroupOptions options, bool isPreferredLeader) : IClusterMemberConfiguration
     {
         /// <summary>
         /// DotNext's heartbeat interval, as a multiple of the minimum election timeout. The value is deliberately above 1, because
-        /// DotNext's heartbeats are only a fallback. Regatta's own batched <see cref="Heartbeats"/> keep the followers from starting
+        /// DotNext's heartbeats are only a fallback. Regatta's own batched <see cref="HeartbeatBatcher"/> keep the followers from starting
         /// elections.
         /// </summary>
-        public double HeartbeatThreshold { get; } = 1.25 * options.BroadcastInterval / Lower(options, isPreferredLeader);
+        public double HeartbeatThreshold { get; } = 1.25 * options.IdleAppendInterval / GetMinTimeout(options, isPreferredLeader);
 
         public ElectionTimeout ElectionTimeout { get; } = new()
         {
-            LowerValue = (int)Lower(options, isPreferredLeader).TotalMilliseconds,
-            UpperValue = (int)(isPreferredLeader ? Lower(options, true) * 1.2 : options.MaxElectionTimeout).TotalMilliseconds,
+            LowerValue = (int)GetMinTimeout(options, isPreferredLeader).TotalMilliseconds,
+            UpperValue = (int)(isPreferredLeader ? GetMinTimeout(options, true) * 1.2 : options.MaxElectionTimeout).TotalMilliseconds,
         };
 
         public bool Standby => false;
@@ -427,7 +427,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 
         // Returns the minimum election timeout. It is halved on the node that we prefer as the group's leader, so that this node campaigns
         // first. This cannot disrupt a live leader, because the other nodes vote only after the full timeout.
-        private static TimeSpan Lower(GroupOptions options, bool isPreferredLeader) =>
+        private static TimeSpan GetMinTimeout(GroupOptions options, bool isPreferredLeader) =>
             isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
     }
 }

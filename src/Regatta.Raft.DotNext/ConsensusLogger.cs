@@ -8,20 +8,20 @@ namespace Regatta.Raft.DotNext;
 /// </summary>
 internal sealed class ConsensusLogger(ILogger inner, long group) : ILogger
 {
-    private const int InstallingSnapshot = 74018;
+    private const int InstallingSnapshotEventId = 74018;
 
     public IDisposable? BeginScope<TState>(TState state)
         where TState : notnull => inner.BeginScope(state);
 
-    public bool IsEnabled(LogLevel logLevel) => inner.IsEnabled(Quieter(logLevel));
+    public bool IsEnabled(LogLevel logLevel) => inner.IsEnabled(DemoteWarning(logLevel));
 
     public void Log<TState>(
         LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
     {
-        LogLevel level = eventId.Id == InstallingSnapshot ? LogLevel.Debug : Quieter(logLevel);
+        LogLevel level = eventId.Id == InstallingSnapshotEventId ? LogLevel.Debug : DemoteWarning(logLevel);
         if (inner.IsEnabled(level))
-            inner.Log(level, eventId, state, exception, (said, cause) => $"Group {group}: {formatter(said, cause)}");
+            inner.Log(level, eventId, state, exception, (logState, cause) => $"Group {group}: {formatter(logState, cause)}");
     }
 
-    private static LogLevel Quieter(LogLevel level) => level == LogLevel.Warning ? LogLevel.Debug : level;
+    private static LogLevel DemoteWarning(LogLevel level) => level == LogLevel.Warning ? LogLevel.Debug : level;
 }

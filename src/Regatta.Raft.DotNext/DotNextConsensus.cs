@@ -16,39 +16,38 @@ internal sealed class DotNextConsensus : IConsensus
     private readonly EngineContext _context;
     private readonly DotNextNode _node;
     private readonly GroupReplica _replica;
-    private readonly EntryLog _entries;
-    private readonly GroupLog _log;
+    private readonly EntryLog _entryLog;
+    private readonly DotNextLogAdapter _log;
     private readonly ConsensusGroup _group;
-    private readonly StallDetector _stall;
+    private readonly ReplicationStallDetector _stallDetector;
     private readonly CancellationTokenSource _stopping = new();
     private readonly CancellationToken _stopToken;
     private int _isHandlingHeartbeat;
 
     public DotNextConsensus(EngineContext context, DotNextNode node, GroupReplica replica)
     {
-        (_context, _node, _replica, _groupId, _entries) = (context, node, replica, replica.GroupId, replica.Log);
+        (_context, _node, _replica, _groupId, _entryLog) = (context, node, replica, replica.GroupId, replica.Log);
         _stopToken = _stopping.Token;
-        _log = new GroupLog(Path.Combine(context.ScratchPath, _groupId.ToString(CultureInfo.InvariantCulture)), _entries, replica.Progress,
-            replica.Flushed);
+        _log = new DotNextLogAdapter(Path.Combine(context.ScratchPath, _groupId.ToString(CultureInfo.InvariantCulture)), _entryLog,
+            replica.Progress, replica.GetFlushedIndex);
         _group = new ConsensusGroup(_log, context, replica, new ConsensusLogger(context.Loggers.CreateLogger<ConsensusGroup>(), _groupId));
         _group.LeaderChanged += (_, leader) => LeaderChanged?.Invoke(leader?.NodeId ?? 0);
-        _stall = new StallDetector(_entries, context.Options.StallTimeout, context.Time);
+        _stallDetector = new ReplicationStallDetector(_entryLog, context.Options.ReplicationStallTimeout, context.Time);
     }
 
-    /// <summary>The group's log.</summary>
-    public EntryLog Log => _entries;
+    public EntryLog Log => _entryLog;
 
     public event Action<long>? LeaderChanged;
 
     public long LeaderNodeId => _group.LeaderNodeId;
 
-    public bool Leads
+    public bool IsLeader
     {
         get
         {
             try
             {
-                return _group.Leads;
+                return _group.IsLeader;
             }
             catch (UnreachableException)
             {
@@ -64,7 +63,7 @@ internal sealed class DotNextConsensus : IConsensus
     {
         try
         {
-            return _group.Leads && _stall.IsStalled(_group.LastBroadcast)
+            return _group.IsLeader && _stallDetector.IsStalled(_group.LastBroadcastAt)
                 ? "commits nothing although its log is synced; restart the node."
                 : null;
         }
@@ -76,10 +75,10 @@ internal sealed class DotNextConsensus : IConsensus
 
     public async Task<bool> StartAsync(CancellationToken cancellationToken)
     {
-        await _log.CloseShellAsync().ConfigureAwait(false);
+        await _log.CloseBaseLogAsync().ConfigureAwait(false);
         await _group.StartAsync(cancellationToken).ConfigureAwait(false);
         _node.Add(_groupId, this);
-        return _context.Members.IsAlone;
+        return _context.Members.IsSingleNode;
     }
 
     public Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken) =>
@@ -96,12 +95,12 @@ internal sealed class DotNextConsensus : IConsensus
 
     public void Schedule(IThreadPoolWorkItem batcher) => ThreadPool.UnsafeQueueUserWorkItem(batcher, preferLocal: false);
 
-    public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers)
+    public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters waiters)
     {
         // The entry normally gets LeaderTerm, which is set when a new leader appends its initial empty entry. A single-node group never
         // appends that entry, so it uses the log's current term instead.
-        ProposedEntry proposal = new(callers);
-        CallersEntry entry = new(_context.Members.IsAlone ? _entries.Term : _log.LeaderTerm, payload, proposal);
+        ProposedEntry proposal = new(waiters);
+        ProposalLogEntry entry = new(_context.Members.IsSingleNode ? _entryLog.Term : _log.LeaderTerm, payload, proposal);
         try
         {
             await _group.ReplicateAsync(entry, _stopToken).ConfigureAwait(false);
@@ -114,23 +113,23 @@ internal sealed class DotNextConsensus : IConsensus
         catch (Exception e)
         {
             if (proposal.IsInLog)
-                callers.Lost(e is NotLeaderException ? "this node lost the leadership" : e.Message);
+                waiters.OnOutcomeUnknown(e is NotLeaderException ? "this node lost the leadership" : e.Message);
             else if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)
-                callers.Fail(GroupFailure.Stopped, "The table's group has stopped; nothing was written.");
+                waiters.Fail(GroupFailure.Stopped, "The table's group has stopped; nothing was written.");
             else
-                callers.Fail(GroupFailure.NoLeader, $"This node is not the table's leader; nothing was written. {e.Message}");
+                waiters.Fail(GroupFailure.NoLeader, $"This node is not the table's leader; nothing was written. {e.Message}");
         }
     }
 
     /// <summary>Sends the commit index to the followers now, so that they need not wait for the next heartbeat to learn it.</summary>
-    public void TellCommit()
+    public void BroadcastCommit()
     {
-        if (_context.Members.IsAlone || !Leads)
+        if (_context.Members.IsSingleNode || !IsLeader)
             return;
         // Read the commit index before the term, in case the term changes in between. Pairing the index with a later term is safe, because
         // later leaders have all committed entries. Pairing it with an earlier term is not.
-        long commit = _entries.Commit;
-        _node.Notices.Tell(new CommitNotice(_groupId, _entries.Term, commit));
+        long commit = _entryLog.CommitIndex;
+        _node.Notices.Broadcast(new CommitNotice(_groupId, _entryLog.Term, commit));
     }
 
     public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken)
@@ -146,18 +145,18 @@ internal sealed class DotNextConsensus : IConsensus
         }
     }
 
-    public long? LastQuorumContact() => Leads ? _group.LastQuorumContact() : null;
+    public long? GetLastQuorumContact() => IsLeader ? _group.GetLastQuorumContact() : null;
 
-    public async Task<string?> HandOverAsync(IPeer peer, CancellationToken cancellationToken)
+    public async Task<string?> TransferLeadershipAsync(IPeer peer, CancellationToken cancellationToken)
     {
         ReadOnlyMemory<byte> reply = await peer.CallAsync(_groupId, PeerMethod.Campaign, default, cancellationToken)
-            .WaitAsync(2 * _context.Options.CampaignTimeout, _context.Time, cancellationToken).ConfigureAwait(false);
-        return PeerMessages.DecodeNumber(reply) == 1 ? null : $"Node {peer.NodeId} was not elected: it may lag.";
+            .WaitAsync(2 * _context.Options.TransferCampaignTimeout, _context.Time, cancellationToken).ConfigureAwait(false);
+        return PeerMessageCodec.DecodeNumber(reply) == 1 ? null : $"Node {peer.NodeId} was not elected: it may lag.";
     }
 
-    public long AcknowledgedIn(long term) => _entries.MatchedIn(term);
+    public long GetAckedIndex(long term) => _entryLog.GetAckedIndex(term);
 
-    public Task CompactAsync(long flushed, long retainBytes) => _entries.CompactAsync(flushed, retainBytes);
+    public Task CompactAsync(long flushedIndex, long retainBytes) => _entryLog.CompactAsync(flushedIndex, retainBytes);
 
     public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
@@ -175,21 +174,22 @@ internal sealed class DotNextConsensus : IConsensus
                 return RaftMessages.Encode(
                     await OnSnapshotAsync(from, RaftMessages.DecodeSnapshot(request), cancellationToken).ConfigureAwait(false));
             case PeerMethod.Campaign:
-                bool leads = await _group.CampaignAsync(_context.Options.CampaignTimeout, cancellationToken).ConfigureAwait(false);
-                return PeerMessages.Numbers(leads ? 1 : 0);
+                bool isLeader =
+                    await _group.CampaignAsync(_context.Options.TransferCampaignTimeout, cancellationToken).ConfigureAwait(false);
+                return PeerMessageCodec.EncodeNumbers(isLeader ? 1 : 0);
             default:
                 throw new NotSupportedException($"A group does not serve {method}.");
         }
     }
 
     /// <summary>
-    /// Creates this group's heartbeat for the given node. <see cref="Heartbeats"/> sends it in a batch with those of other groups.
+    /// Creates this group's heartbeat for the given node. <see cref="HeartbeatBatcher"/> sends it in a batch with those of other groups.
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
-    public Heartbeat? HeartbeatFor(long node, long now) =>
-        _group.IsDue(node, now) && _log.LeaderTerm is var term && _entries.EndIn(term) is { } end
-            ? new Heartbeat(_groupId, term, end.Last, end.Commit)
+    public Heartbeat? CreateHeartbeat(long node, long now) =>
+        _group.IsHeartbeatDue(node, now) && _log.LeaderTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end
+            ? new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex)
             : null;
 
     /// <summary>Periodic work of a leader: starts an AppendEntries broadcast if one is due.</summary>
@@ -231,18 +231,18 @@ internal sealed class DotNextConsensus : IConsensus
 
     private async ValueTask<AppendReply> AppendAsync(long from, AppendRequest request, CancellationToken cancellationToken)
     {
-        if (!_replica.Leaders.Refuses(from, request.Term) && !_entries.IsContradictedBy(
+        if (!_replica.DivergenceCheck.RefusesLeader(from, request.Term) && !_entryLog.ConflictsWithCommitted(
             request.Term, request.PreviousIndex, request.PreviousTerm, request.Entries.Select(static entry => entry.Content)))
             return await _group.OnAppendAsync(from, request, cancellationToken).ConfigureAwait(false);
-        _replica.Leaders.OnContradiction(from, request.Term);
-        await FollowAsync(from, request.Term, cancellationToken).ConfigureAwait(false);
+        _replica.DivergenceCheck.OnDivergence(from, request.Term);
+        await AcceptLeaderAsync(from, request.Term, cancellationToken).ConfigureAwait(false);
         throw new IOException("this node has committed entries that its leader does not have; it is fetching the leader's state");
     }
 
     /// <summary>
     /// Makes DotNext accept the given node as leader without appending any entries, by passing it an empty AppendEntries.
     /// </summary>
-    private ValueTask<AppendReply> FollowAsync(long from, long term, CancellationToken cancellationToken) =>
+    private ValueTask<AppendReply> AcceptLeaderAsync(long from, long term, CancellationToken cancellationToken) =>
         _group.OnAppendAsync(from, new AppendRequest(term, 0, 0, 0, []), cancellationToken);
 
     /// <summary>
@@ -251,12 +251,12 @@ internal sealed class DotNextConsensus : IConsensus
     /// </summary>
     private async ValueTask<AppendReply> OnSnapshotAsync(long from, SnapshotNotice notice, CancellationToken cancellationToken)
     {
-        AppendReply heartbeat = await FollowAsync(from, notice.Term, cancellationToken).ConfigureAwait(false);
+        AppendReply heartbeat = await AcceptLeaderAsync(from, notice.Term, cancellationToken).ConfigureAwait(false);
         if (heartbeat.Result == HeartbeatResult.Rejected)
             return heartbeat;
-        if (_entries.Commit >= notice.Index)
+        if (_entryLog.CommitIndex >= notice.Index)
             return new AppendReply(heartbeat.Term, HeartbeatResult.Replicated, notice.Index);
-        _replica.NeedSnapshot(from, notice.Index);
+        _replica.RequestSnapshot(from, notice.Index);
         throw new IOException("a snapshot is being fetched");
     }
 }

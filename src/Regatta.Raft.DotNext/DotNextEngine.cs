@@ -27,19 +27,18 @@ public sealed class DotNextEngine : ConsensusEngine
 /// <summary>The running DotNext engine of one node: tracks its Raft groups, and batches their heartbeats and commit notices.</summary>
 internal sealed class DotNextNode : INodeConsensus
 {
-    private readonly ConcurrentDictionary<long, DotNextConsensus> _running = new();
+    private readonly ConcurrentDictionary<long, DotNextConsensus> _groups = new();
     private readonly EngineContext _context;
-    private readonly Heartbeats _heartbeats;
+    private readonly HeartbeatBatcher _heartbeats;
 
     public DotNextNode(EngineContext context)
     {
         _context = context;
-        _heartbeats = new Heartbeats(context.Members, () => _running.Values, context.Options.MaxElectionTimeout, context.Time);
-        Notices = new CommitNotices(context.Members, context.Options.AppendTimeout, context.Time);
+        _heartbeats = new HeartbeatBatcher(context.Members, () => _groups.Values, context.Options.MaxElectionTimeout, context.Time);
+        Notices = new CommitNoticeBatcher(context.Members, context.Options.AppendTimeout, context.Time);
     }
 
-    /// <summary>Sends the commit indexes of groups that this node leads to the other nodes.</summary>
-    public CommitNotices Notices { get; }
+    public CommitNoticeBatcher Notices { get; }
 
     public IConsensus Create(GroupReplica group) => new DotNextConsensus(_context, this, group);
 
@@ -51,10 +50,10 @@ internal sealed class DotNextNode : INodeConsensus
         switch (method)
         {
             case PeerMethod.Commits:
-                await CommitNotices.ReceiveAsync(request, group => Find(group)?.Log).ConfigureAwait(false);
+                await CommitNoticeBatcher.ReceiveAsync(request, group => Find(group)?.Log).ConfigureAwait(false);
                 return default;
             case PeerMethod.Heartbeats:
-                return await Heartbeats.ReceiveAsync(
+                return await HeartbeatBatcher.ReceiveAsync(
                     fromNode, request, Find, _context.Options.HeartbeatInterval, _context.Time, cancellationToken).ConfigureAwait(false);
             default:
                 throw new NotSupportedException($"This node does not serve {method}: node {fromNode} runs another consensus engine.");
@@ -64,10 +63,9 @@ internal sealed class DotNextNode : INodeConsensus
     public void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message) =>
         throw new MalformedFrameException($"it sent {method}, as another consensus engine does");
 
-    /// <summary>Registers a group, so that it takes part in the node's batched heartbeats and commit notices.</summary>
-    public void Add(long groupId, DotNextConsensus group) => _running[groupId] = group;
+    public void Add(long groupId, DotNextConsensus group) => _groups[groupId] = group;
 
-    public void Remove(long groupId, DotNextConsensus group) => _running.TryRemove(new(groupId, group));
+    public void Remove(long groupId, DotNextConsensus group) => _groups.TryRemove(new(groupId, group));
 
-    private DotNextConsensus? Find(long groupId) => _running.GetValueOrDefault(groupId);
+    private DotNextConsensus? Find(long groupId) => _groups.GetValueOrDefault(groupId);
 }

@@ -8,17 +8,17 @@ internal sealed class FollowerContact
 {
     private readonly Lock _gate = new();
     private long _term;
-    private long _sentAt;
+    private long _ackedRequestSentAt;
 
     /// <summary>Records that the follower has answered a request from this leader.</summary>
     /// <param name="term">The leader's term, which the follower's reply has confirmed.</param>
     /// <param name="sentAt">A timestamp taken before the request was sent.</param>
-    public void Note(long term, long sentAt)
+    public void Record(long term, long sentAt)
     {
         lock (_gate)
         {
-            if (term > _term || (term == _term && sentAt > _sentAt))
-                (_term, _sentAt) = (term, sentAt);
+            if (term > _term || (term == _term && sentAt > _ackedRequestSentAt))
+                (_term, _ackedRequestSentAt) = (term, sentAt);
         }
     }
 
@@ -26,9 +26,9 @@ internal sealed class FollowerContact
     /// Returns the send time of the latest message that the follower answered in the given term. Null if there is none, or if the follower
     /// has since answered in a later term.
     /// </summary>
-    public long? In(long term)
+    public long? GetContactTimeInTerm(long term)
     {
         lock (_gate)
-            return _term == term ? _sentAt : null;
+            return _term == term ? _ackedRequestSentAt : null;
     }
 }

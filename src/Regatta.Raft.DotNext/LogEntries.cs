@@ -6,8 +6,7 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>Adapts a stored Raft log entry to DotNext's entry interface.</summary>
-internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
+internal readonly struct StoredLogEntry(in StoredEntry entry) : IRaftLogEntry
 {
     private readonly StoredEntry _entry = entry;
 
@@ -35,18 +34,18 @@ internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
 /// </summary>
 /// <param name="from">The index of the first entry.</param>
 /// <param name="to">The last requested index; less than <c>from</c> if the requested range was empty.</param>
-internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) : IReadOnlyList<LoggedEntry>
+internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) : IReadOnlyList<StoredLogEntry>
 {
-    public long End => to;
+    public long RequestedEnd => to;
 
     /// <summary>Whether the read stopped before the end of the requested range, because of its size limit.</summary>
-    public bool IsShort => from + entries.Count <= to;
+    public bool IsPartial => from + entries.Count <= to;
 
     public int Count => entries.Count;
 
-    public LoggedEntry this[int index] => new(entries[index]);
+    public StoredLogEntry this[int index] => new(entries[index]);
 
-    public IEnumerator<LoggedEntry> GetEnumerator() => entries.Select(static entry => new LoggedEntry(entry)).GetEnumerator();
+    public IEnumerator<StoredLogEntry> GetEnumerator() => entries.Select(static entry => new StoredLogEntry(entry)).GetEnumerator();
 
     IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 }
@@ -77,7 +76,7 @@ internal readonly struct SnapshotEntry(long term) : IRaftLogEntry
 
 /// <summary>A batch of client writes that this node proposes to DotNext as one log entry, with a link to the waiting callers.</summary>
 /// <param name="term">The term in which this node believes that it is the leader.</param>
-internal sealed class CallersEntry(long term, ReadOnlyMemory<byte> payload, ProposedEntry proposal) : IRaftLogEntry
+internal sealed class ProposalLogEntry(long term, ReadOnlyMemory<byte> payload, ProposedEntry proposal) : IRaftLogEntry
 {
     public long Term => term;
 

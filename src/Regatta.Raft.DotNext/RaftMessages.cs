@@ -12,14 +12,13 @@ namespace Regatta.Raft.DotNext;
 /// </param>
 internal readonly record struct VoteRequest(long Term, long LastIndex, long LastTerm, bool IsTransfer);
 
-/// <summary>Raft's AppendEntries request: term, prevLogIndex, prevLogTerm, leaderCommit, and the entries, if any.</summary>
 internal readonly record struct AppendRequest(long Term, long PreviousIndex, long PreviousTerm, long Commit, ReceivedEntry[] Entries);
 
 /// <summary>
 /// Tells a follower to fetch a snapshot at <c>Index</c> or later, because the leader has compacted entries that the follower needs. This
 /// message replaces Raft's InstallSnapshot, but carries no snapshot data.
 /// </summary>
-internal readonly record struct SnapshotNotice(long Term, long Index, long IndexTerm);
+internal readonly record struct SnapshotNotice(long Term, long Index, long SnapshotTerm);
 
 /// <summary>A follower's reply to an <c>AppendRequest</c> or a <c>SnapshotNotice</c>.</summary>
 /// <param name="LastIndex">
@@ -39,41 +38,44 @@ internal static class RaftMessages
     private const int EntryOverhead = sizeof(uint);
 
     public static byte[] Encode(in VoteRequest vote) =>
-        PeerMessages.Numbers(vote.Term, vote.LastIndex, vote.LastTerm, vote.IsTransfer ? 1 : 0);
+        PeerMessageCodec.EncodeNumbers(vote.Term, vote.LastIndex, vote.LastTerm, vote.IsTransfer ? 1 : 0);
 
     public static VoteRequest DecodeVote(ReadOnlyMemory<byte> message)
     {
-        ReadOnlySpan<byte> body = PeerMessages.Whole(message, 4);
+        ReadOnlySpan<byte> body = PeerMessageCodec.ReadFixedBody(message, 4);
         return new VoteRequest(
-            TermBound.Checked(PeerMessages.At(body, 0)), PeerMessages.At(body, 1), PeerMessages.At(body, 2), PeerMessages.At(body, 3) == 1);
+            TermBound.Validate(PeerMessageCodec.ReadNumberAt(body, 0)), PeerMessageCodec.ReadNumberAt(body, 1),
+            PeerMessageCodec.ReadNumberAt(body, 2), PeerMessageCodec.ReadNumberAt(body, 3) == 1);
     }
 
-    public static byte[] Encode(in SnapshotNotice notice) => PeerMessages.Numbers(notice.Term, notice.Index, notice.IndexTerm);
+    public static byte[] Encode(in SnapshotNotice notice) => PeerMessageCodec.EncodeNumbers(notice.Term, notice.Index, notice.SnapshotTerm);
 
     public static SnapshotNotice DecodeSnapshot(ReadOnlyMemory<byte> message)
     {
-        ReadOnlySpan<byte> body = PeerMessages.Whole(message, 3);
-        return new SnapshotNotice(TermBound.Checked(PeerMessages.At(body, 0)), PeerMessages.At(body, 1), PeerMessages.At(body, 2));
+        ReadOnlySpan<byte> body = PeerMessageCodec.ReadFixedBody(message, 3);
+        return new SnapshotNotice(TermBound.Validate(PeerMessageCodec.ReadNumberAt(body, 0)), PeerMessageCodec.ReadNumberAt(body, 1),
+            PeerMessageCodec.ReadNumberAt(body, 2));
     }
 
-    public static byte[] Encode(in AppendReply reply) => PeerMessages.Numbers(reply.Term, (long)reply.Result, reply.LastIndex);
+    public static byte[] Encode(in AppendReply reply) => PeerMessageCodec.EncodeNumbers(reply.Term, (long)reply.Result, reply.LastIndex);
 
     public static AppendReply DecodeAppendReply(ReadOnlyMemory<byte> message)
     {
-        ReadOnlySpan<byte> body = PeerMessages.Whole(message, 3);
-        return new AppendReply(TermBound.Checked(PeerMessages.At(body, 0)), Outcome(PeerMessages.At(body, 1)), PeerMessages.At(body, 2));
+        ReadOnlySpan<byte> body = PeerMessageCodec.ReadFixedBody(message, 3);
+        return new AppendReply(TermBound.Validate(PeerMessageCodec.ReadNumberAt(body, 0)), DecodeResult(
+            PeerMessageCodec.ReadNumberAt(body, 1)), PeerMessageCodec.ReadNumberAt(body, 2));
     }
 
     /// <summary>
-    /// Encodes the reply to a vote or pre-vote request. For a vote, <c>answer</c> is 1 if granted and 0 if refused. For a pre-vote, it is a
+    /// Encodes the reply to a vote or pre-vote request. For a vote, <c>vote</c> is 1 if granted and 0 if refused. For a pre-vote, it is a
     /// <see cref="PreVoteResult"/>.
     /// </summary>
-    public static byte[] EncodeVoteReply(long term, long answer) => PeerMessages.Numbers(term, answer);
+    public static byte[] EncodeVoteReply(long term, long vote) => PeerMessageCodec.EncodeNumbers(term, vote);
 
-    public static (long Term, long Answer) DecodeVoteReply(ReadOnlyMemory<byte> message)
+    public static (long Term, long Vote) DecodeVoteReply(ReadOnlyMemory<byte> message)
     {
-        (long term, long answer) = PeerMessages.DecodePair(message);
-        return (TermBound.Checked(term), answer);
+        (long term, long vote) = PeerMessageCodec.DecodePair(message);
+        return (TermBound.Validate(term), vote);
     }
 
     public static byte[] EncodeAppend<TEntry, TList>(long term, TList entries, long previousIndex, long previousTerm, long commit)
@@ -82,7 +84,7 @@ internal static class RaftMessages
     {
         int length = 1 + (5 * sizeof(long));
         for (int i = 0; i < entries.Count; i++)
-            length += EntryOverhead + LogRecord.BytesWithoutChecksum(PayloadOf(entries[i]).Length);
+            length += EntryOverhead + LogRecord.BytesWithoutChecksum(GetPayload(entries[i]).Length);
         byte[] message = GC.AllocateUninitializedArray<byte>(length);
         message[0] = Format;
         Span<byte> rest = message.AsSpan(1);
@@ -95,7 +97,7 @@ internal static class RaftMessages
         for (int i = 0; i < entries.Count; i++)
         {
             TEntry entry = entries[i];
-            ReadOnlySpan<byte> payload = PayloadOf(entry).Span;
+            ReadOnlySpan<byte> payload = GetPayload(entry).Span;
             int bytes = LogRecord.BytesWithoutChecksum(payload.Length);
             BinaryPrimitives.WriteUInt32LittleEndian(rest, (uint)bytes);
             LogRecord.WriteWithoutChecksum(rest.Slice(EntryOverhead, bytes), entry.Term, entry.IsConfiguration, payload);
@@ -107,28 +109,29 @@ internal static class RaftMessages
 
     public static AppendRequest DecodeAppend(ReadOnlyMemory<byte> message)
     {
-        const int Head = 1 + (5 * sizeof(long));
-        ReadOnlySpan<byte> head =
-            message.Length >= Head ? PeerMessages.Checked(message.Span) : throw PeerMessages.Malformed("it is too short");
-        long count = PeerMessages.At(head, 4);
-        if (count < 0 || count > (message.Length - Head) / (EntryOverhead + LogRecord.BytesWithoutChecksum(0)))
-            throw PeerMessages.Malformed($"{count} entries are announced in {message.Length} bytes");
-        long term = TermBound.Checked(PeerMessages.At(head, 0));
+        const int HeaderBytes = 1 + (5 * sizeof(long));
+        ReadOnlySpan<byte> header =
+            message.Length >= HeaderBytes ? PeerMessageCodec.ReadBody(message.Span) : throw PeerMessageCodec.Malformed("it is too short");
+        long count = PeerMessageCodec.ReadNumberAt(header, 4);
+        if (count < 0 || count > (message.Length - HeaderBytes) / (EntryOverhead + LogRecord.BytesWithoutChecksum(0)))
+            throw PeerMessageCodec.Malformed($"{count} entries are announced in {message.Length} bytes");
+        long term = TermBound.Validate(PeerMessageCodec.ReadNumberAt(header, 0));
         ReceivedEntry[] entries = new ReceivedEntry[count];
-        int offset = Head;
+        int offset = HeaderBytes;
         for (int i = 0; i < entries.Length; i++)
         {
             entries[i] = ReadEntry(message, ref offset);
             if (entries[i].Term > term)
-                throw PeerMessages.Malformed($"the leader of term {term} sends an entry of term {entries[i].Term}");
+                throw PeerMessageCodec.Malformed($"the leader of term {term} sends an entry of term {entries[i].Term}");
         }
 
         if (offset != message.Length)
-            throw PeerMessages.Malformed($"{message.Length - offset} bytes are left after the last entry");
-        return new AppendRequest(term, PeerMessages.At(head, 1), PeerMessages.At(head, 2), PeerMessages.At(head, 3), entries);
+            throw PeerMessageCodec.Malformed($"{message.Length - offset} bytes are left after the last entry");
+        return new AppendRequest(term, PeerMessageCodec.ReadNumberAt(header, 1), PeerMessageCodec.ReadNumberAt(header, 2),
+            PeerMessageCodec.ReadNumberAt(header, 3), entries);
     }
 
-    private static ReadOnlyMemory<byte> PayloadOf<TEntry>(TEntry entry)
+    private static ReadOnlyMemory<byte> GetPayload<TEntry>(TEntry entry)
         where TEntry : IRaftLogEntry =>
         entry.TryGetMemory(out ReadOnlyMemory<byte> payload)
             ? payload
@@ -137,20 +140,20 @@ internal static class RaftMessages
     private static ReceivedEntry ReadEntry(ReadOnlyMemory<byte> message, ref int offset)
     {
         if (message.Length - offset < EntryOverhead)
-            throw PeerMessages.Malformed("an entry is truncated");
+            throw PeerMessageCodec.Malformed("an entry is truncated");
         uint bytes = BinaryPrimitives.ReadUInt32LittleEndian(message.Span[offset..]);
         offset += EntryOverhead;
         if (bytes > message.Length - offset || bytes < LogRecord.BytesWithoutChecksum(0))
-            throw PeerMessages.Malformed("an entry is truncated");
+            throw PeerMessageCodec.Malformed("an entry is truncated");
         ReadOnlyMemory<byte> record = message.Slice(offset, (int)bytes);
         offset += (int)bytes;
         return LogRecord.HasKnownFormat(record.Span)
             ? new ReceivedEntry(record)
-            : throw PeerMessages.Malformed("an entry has an unknown format");
+            : throw PeerMessageCodec.Malformed("an entry has an unknown format");
     }
 
-    private static HeartbeatResult Outcome(long number) =>
+    private static HeartbeatResult DecodeResult(long number) =>
         number is >= 0 and <= byte.MaxValue && Enum.IsDefined((HeartbeatResult)number)
             ? (HeartbeatResult)number
-            : throw PeerMessages.Malformed($"result {number} is unknown");
+            : throw PeerMessageCodec.Malformed($"result {number} is unknown");
 }

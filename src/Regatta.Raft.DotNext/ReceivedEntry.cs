@@ -35,17 +35,17 @@ internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEn
 /// <summary>The entries of one received AppendEntries request, as the enumerator from which DotNext appends them to the log.</summary>
 internal sealed class ReceivedEntries(ReceivedEntry[] entries) : ILogEntryProducer<ReceivedEntry>
 {
-    private int _next;
+    private int _nextPosition;
 
-    public long RemainingCount => entries.Length - _next;
+    public long RemainingCount => entries.Length - _nextPosition;
 
-    public ReceivedEntry Current => entries[_next - 1];
+    public ReceivedEntry Current => entries[_nextPosition - 1];
 
     public ValueTask<bool> MoveNextAsync()
     {
-        bool hasNext = _next < entries.Length;
+        bool hasNext = _nextPosition < entries.Length;
         if (hasNext)
-            _next++;
+            _nextPosition++;
         return new ValueTask<bool>(hasNext);
     }
 

@@ -7,35 +7,35 @@ namespace Regatta.Raft.DotNext;
 /// those members as unavailable. DotNext waits for all replies, so one hung node would otherwise make every election time out. Thread-safe.
 /// </summary>
 [SuppressMessage("Design", "CA1001", Justification = "A source without a timer holds no resources.")]
-internal sealed class VoteTally(int members)
+internal sealed class VoteTally(int memberCount)
 {
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _decided = new();
-    private readonly HashSet<long> _asked = [];
-    private int _for;
-    private int _against;
+    private readonly HashSet<long> _requestedNodes = [];
+    private int _grantedCount;
+    private int _rejectedCount;
 
     /// <summary>A token that is cancelled as soon as the candidate has won a majority, or can no longer win one.</summary>
     public CancellationToken Decided => _decided.Token;
 
     /// <summary>Records that the given member is being asked for its vote.</summary>
     /// <returns>False if the member was already asked, which means that a new election has begun.</returns>
-    public bool TryAsk(long nodeId)
+    public bool TryRegister(long nodeId)
     {
         lock (_gate)
-            return _asked.Add(nodeId);
+            return _requestedNodes.Add(nodeId);
     }
 
-    public void Count(bool isFor)
+    public void RecordVote(bool isGranted)
     {
         lock (_gate)
         {
-            if (isFor)
-                _for++;
+            if (isGranted)
+                _grantedCount++;
             else
-                _against++;
-            int majority = (members / 2) + 1;
-            if (_for < majority && _against <= members - majority)
+                _rejectedCount++;
+            int majority = (memberCount / 2) + 1;
+            if (_grantedCount < majority && _rejectedCount <= memberCount - majority)
                 return;
         }
 
@@ -47,20 +47,20 @@ internal sealed class VoteTally(int members)
 /// Holds the <c>VoteTally</c> of a group's current vote or pre-vote. A second request to the same member indicates a new election, and
 /// starts a new tally. Thread-safe.
 /// </summary>
-internal sealed class VoteTallies(int members)
+internal sealed class CurrentVoteTally(int memberCount)
 {
     private readonly Lock _gate = new();
-    private VoteTally _current = new(members);
+    private VoteTally _current = new(memberCount);
 
     /// <summary>Registers a vote request to the given member, and returns the tally in which to count the reply.</summary>
-    public VoteTally Ask(long nodeId)
+    public VoteTally Register(long nodeId)
     {
         lock (_gate)
         {
-            if (!_current.TryAsk(nodeId))
+            if (!_current.TryRegister(nodeId))
             {
-                _current = new VoteTally(members);
-                _current.TryAsk(nodeId);
+                _current = new VoteTally(memberCount);
+                _current.TryRegister(nodeId);
             }
 
             return _current;

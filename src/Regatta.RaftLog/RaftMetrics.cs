@@ -9,7 +9,7 @@ internal static class RaftMetrics
 {
     private static readonly Meter Meter = new("Regatta");
 
-    public static readonly Counter<long> Syncs =
+    public static readonly Counter<long> LogSyncs =
         Meter.CreateCounter<long>("regatta.raft.log.syncs", "{sync}", "Syncs of the Raft log (group commits)");
 
     public static readonly Counter<long> LogEntries =
@@ -28,7 +28,7 @@ internal static class RaftMetrics
             HistogramBucketBoundaries = [.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10],
         });
 
-    public static readonly Counter<long> Commands =
+    public static readonly Counter<long> ProposedCommands =
         Meter.CreateCounter<long>("regatta.raft.commands", "{command}", "Writes proposed to the Raft log");
 
     public static readonly Counter<long> RefusedWrites =
@@ -43,6 +43,6 @@ internal static class RaftMetrics
     public static readonly Counter<long> ReadBarriers =
         Meter.CreateCounter<long>("regatta.raft.barriers", "{barrier}", "Leadership checks for linearizable reads");
 
-    public static readonly Counter<long> Flushes =
+    public static readonly Counter<long> TableFlushes =
         Meter.CreateCounter<long>("regatta.raft.flushes", "{flush}", "Tables flushed to compact their log");
 }

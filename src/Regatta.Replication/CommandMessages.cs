@@ -16,13 +16,13 @@ namespace Regatta.Replication;
 /// </summary>
 public static class CommandMessages
 {
-    private static readonly ByteString FromHereOn = ByteString.CopyFrom(0);
+    private static readonly ByteString OpenRangeEnd = ByteString.CopyFrom(0);
 
     /// <summary>Converts a command to the protobuf message that is sent to follower sites.</summary>
     /// <param name="command">
     /// A command read from the changelog. Such commands contain no compares, range reads or requests for previous values.
     /// </param>
-    public static Command Of(ByteString table, RevisedCommand command)
+    public static Command ToProto(ByteString table, RevisionedCommand command)
     {
         Command message = new() { Table = table, LeaderIndex = (ulong)command.Revision };
         switch (command.Command)
@@ -32,15 +32,15 @@ public static class CommandMessages
                 break;
             case EpochCommand epoch:
                 message.Type = Command.Types.CommandType.Dummy;
-                message.Epoch = Of(epoch.Epoch, epoch.Incarnation);
+                message.Epoch = ToProto(epoch.Epoch, epoch.Incarnation);
                 break;
-            case BreakCommand jump:
+            case BreakCommand historyBreak:
                 message.Type = Command.Types.CommandType.Dummy;
-                (message.Epoch, message.IsBreak) = (Of(jump.Epoch, jump.Incarnation), true);
+                (message.Epoch, message.IsBreak) = (ToProto(historyBreak.Epoch, historyBreak.Incarnation), true);
                 break;
             case ReleaseCommand release:
                 message.Type = Command.Types.CommandType.Release;
-                (message.Epoch, message.Release) = (Of(release.Epoch, release.Incarnation), Of(release));
+                (message.Epoch, message.Release) = (ToProto(release.Epoch, release.Incarnation), ToProto(release));
                 break;
             case PutCommand put:
                 message.Type = Command.Types.CommandType.Put;
@@ -49,7 +49,7 @@ public static class CommandMessages
             case TxnCommand { Compares: [], Failure: [], Success: var operations }:
                 message.Type = Command.Types.CommandType.Txn;
                 message.Txn = new Txn();
-                message.Txn.Success.AddRange(operations.Select(Operation));
+                message.Txn.Success.AddRange(operations.Select(ToRequestOp));
                 break;
             default:
                 throw new ArgumentException($"This {command.Command.GetType().Name} cannot occur in a changelog.", nameof(command));
@@ -65,42 +65,44 @@ public static class CommandMessages
     /// <exception cref="InvalidDataException">
     /// The command type is not one that leader sites send, or a required field is missing.
     /// </exception>
-    public static TableCommand Read(Command message)
+    public static TableCommand FromProto(Command message)
     {
         ArgumentNullException.ThrowIfNull(message);
         switch (message)
         {
-            case { Type: Command.Types.CommandType.Dummy, Epoch: { } begun }:
-                Incarnation incarnation = IncarnationOf(begun);
+            case { Type: Command.Types.CommandType.Dummy, Epoch: { } marker }:
+                Incarnation incarnation = IncarnationOf(marker);
                 return message.IsBreak
-                    ? new BreakCommand((long)Math.Min(message.LeaderIndex, long.MaxValue), Read(begun.Epoch), incarnation)
-                    : new EpochCommand(Read(begun.Epoch), incarnation);
-            case { Type: Command.Types.CommandType.Release, Epoch: { } begun, Release: { } release }:
-                return Read(release, begun, (long)Math.Min(message.LeaderIndex, long.MaxValue));
+                    ? new BreakCommand((long)Math.Min(message.LeaderIndex, long.MaxValue), FromProto(marker.Epoch), incarnation)
+                    : new EpochCommand(FromProto(marker.Epoch), incarnation);
+            case { Type: Command.Types.CommandType.Release, Epoch: { } marker, Release: { } release }:
+                return FromProto(release, marker, (long)Math.Min(message.LeaderIndex, long.MaxValue));
             case { Type: Command.Types.CommandType.Dummy }:
                 return new DummyCommand();
             case { Type: Command.Types.CommandType.Put, Kv: { } pair }:
                 return new PutCommand(pair.Key.Memory, pair.Value.Memory, WantPrevious: false);
             case { Type: Command.Types.CommandType.Delete, Kv: { } pair }:
-                return new DeleteRangeCommand(Range(pair.Key, message), WantPrevious: false, WantCount: false);
+                return new DeleteRangeCommand(ReadRange(pair.Key, message), WantPrevious: false, WantCount: false);
             case { Type: Command.Types.CommandType.PutBatch, Batch: var batch }:
-                return Always(batch.Select(static pair => new TxnOp.Put(pair.Key.Memory, pair.Value.Memory, WantPrevious: false)));
+                return UnconditionalTxn(
+                    batch.Select(static pair => new TxnOp.Put(pair.Key.Memory, pair.Value.Memory, WantPrevious: false)));
             case { Type: Command.Types.CommandType.DeleteBatch, Batch: var batch }:
-                return Always(batch.Select(
+                return UnconditionalTxn(batch.Select(
                     static pair => new TxnOp.DeleteRange(KeyRange.Single(pair.Key.Memory), WantPrevious: false, WantCount: false)));
             case { Type: Command.Types.CommandType.Txn, Txn: { } txn }:
-                return new TxnCommand([.. txn.Compare.Select(GoCompare)], Operations(txn.Success), Operations(txn.Failure));
+                return new TxnCommand([.. txn.Compare.Select(ReadGoCompare)], ReadOperations(txn.Success), ReadOperations(txn.Failure));
             default:
                 throw new InvalidDataException(
                     $"the command is of kind {message.Type}, or lacks what that kind needs; a leader site sends no such command");
         }
     }
 
-    public static WireEpoch Of(SiteEpoch epoch) => new() { Number = (ulong)epoch.Number, Site = Id(epoch.Site), By = Id(epoch.By) };
+    public static WireEpoch ToProto(SiteEpoch epoch) =>
+        new() { Number = (ulong)epoch.Number, Site = Id(epoch.Site), By = Id(epoch.PromotedBy) };
 
     /// <summary>Converts an epoch from its protobuf form. Returns the default epoch for null.</summary>
     /// <exception cref="InvalidDataException">An id in the message is not 16 bytes long.</exception>
-    public static SiteEpoch Read(WireEpoch? epoch) =>
+    public static SiteEpoch FromProto(WireEpoch? epoch) =>
         epoch is null ? default : new SiteEpoch((long)Math.Min(epoch.Number, long.MaxValue), Id(epoch.Site), Id(epoch.By));
 
     /// <summary>Encodes an id as 16 big-endian bytes, which matches the byte order of its text form.</summary>
@@ -114,69 +116,73 @@ public static class CommandMessages
     /// <summary>
     /// Returns the <c>range_end</c> field that encodes a key range. This is the inverse of <see cref="KeyRange.FromWire"/>.
     /// </summary>
-    public static ByteString End(KeyRange range) => range.Kind switch
+    public static ByteString RangeEnd(KeyRange range) => range.Kind switch
     {
         KeyRangeKind.Single => ByteString.Empty,
-        KeyRangeKind.From => FromHereOn,
+        KeyRangeKind.From => OpenRangeEnd,
         _ => Bytes(range.End),
     };
 
     // In a replicated command, only an absent range_end means a single key. This differs from client requests, where an empty range_end
     // also means a single key.
-    private static KeyRange Range(ByteString key, Command message) =>
+    private static KeyRange ReadRange(ByteString key, Command message) =>
         !message.HasRangeEnd ? KeyRange.Single(key.Memory)
-        : message.RangeEnd == FromHereOn ? KeyRange.From(key.Memory)
+        : message.RangeEnd == OpenRangeEnd ? KeyRange.From(key.Memory)
         : KeyRange.Interval(key.Memory, message.RangeEnd.Memory);
 
-    private static BegunEpoch Of(SiteEpoch epoch, Incarnation incarnation) =>
-        new() { Epoch = Of(epoch), HistoryId = Id(incarnation.History), Incarnation = (ulong)incarnation.Number };
+    private static BegunEpoch ToProto(SiteEpoch epoch, Incarnation incarnation) =>
+        new() { Epoch = ToProto(epoch), HistoryId = Id(incarnation.History), Incarnation = (ulong)incarnation.Number };
 
-    private static Incarnation IncarnationOf(BegunEpoch begun) =>
-        new(Id(begun.HistoryId), (long)Math.Min(begun.Incarnation, long.MaxValue));
+    private static Incarnation IncarnationOf(BegunEpoch marker) =>
+        new(Id(marker.HistoryId), (long)Math.Min(marker.Incarnation, long.MaxValue));
 
-    private static ReleaseStep Of(ReleaseCommand release) => new()
+    private static ReleaseStep ToProto(ReleaseCommand release) => new()
     {
-        Before = release.Before,
-        Slot = release.Staging.Slot,
-        Since = release.Staging.Since,
-        Fork = release.Staging.Fork,
-        Retracts = release.Retracts,
-        Records = { release.Records.Select(static record => new ReleaseStep.Types.Record { Id = record.Id, Value = Bytes(record.Value) }) },
-        Operations = { release.Operations.Select(Operation) },
+        Before = release.BaseRevision,
+        Slot = release.Staging.RingSlot,
+        Since = release.Staging.StagedSinceRevision,
+        Fork = release.Staging.ForkRevision,
+        Retracts = release.RevertsAbortedRelease,
+        Records =
+        {
+            release.HiddenRecords.Select(static record => new ReleaseStep.Types.Record { Id = record.Id, Value = Bytes(record.Value) }),
+        },
+        Operations = { release.Operations.Select(ToRequestOp) },
     };
 
-    private static ReleaseCommand Read(ReleaseStep step, BegunEpoch begun, long revision)
+    private static ReleaseCommand FromProto(ReleaseStep step, BegunEpoch marker, long revision)
     {
-        if (step is not { Slot: >= 0 and < Staging.Stride / 2, Since: >= 0, Fork: >= 0 } || step.Records.Any(static one => one.Id < 0))
+        if (step is not { Slot: >= 0 and < StagedRevisionScheme.RevisionStride / 2, Since: >= 0, Fork: >= 0 }
+            || step.Records.Any(static record => record.Id < 0))
             throw new InvalidDataException("a release of the leader site has a number that is out of range");
-        return new ReleaseCommand(IncarnationOf(begun), step.Before, revision, new Staging(step.Slot, step.Since, step.Fork))
+        return new ReleaseCommand(IncarnationOf(marker), step.Before, revision, new StagedRevisionScheme(step.Slot, step.Since, step.Fork))
         {
-            Epoch = Read(begun.Epoch),
-            Retracts = step.Retracts,
-            Records = [.. step.Records.Select(static record => new HiddenRecord(record.Id, record.Value.Memory))],
-            Operations = Operations(step.Operations),
+            Epoch = FromProto(marker.Epoch),
+            RevertsAbortedRelease = step.Retracts,
+            HiddenRecords = [.. step.Records.Select(static record => new HiddenRecord(record.Id, record.Value.Memory))],
+            Operations = ReadOperations(step.Operations),
         };
     }
 
-    private static TxnCommand Always(IEnumerable<TxnOp> operations) => new([], [.. operations], []);
+    private static TxnCommand UnconditionalTxn(IEnumerable<TxnOp> operations) => new([], [.. operations], []);
 
-    private static ImmutableArray<TxnOp> Operations(IEnumerable<RequestOp> operations) =>
-        [.. operations.Select(static operation => Leased(operation) ?? WireOperations.Operation(operation)
+    private static ImmutableArray<TxnOp> ReadOperations(IEnumerable<RequestOp> operations) =>
+        [.. operations.Select(static operation => ReadLeasedPut(operation) ?? TxnProtoReader.ReadOperation(operation)
             ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
 
     /// <summary>Converts a put that has a lease from its protobuf form. Returns null for any other operation.</summary>
-    private static TxnOp.Put? Leased(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
+    private static TxnOp.Put? ReadLeasedPut(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
         ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl }
         : null;
 
     // Converts a condition of a replicated transaction. Only Go Regatta replicates conditions, so its rules apply: anything other than a
     // comparison of values means "the key exists".
-    private static Compare GoCompare(WireCompare compare) =>
+    private static Compare ReadGoCompare(WireCompare compare) =>
         compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result)
-            ? WireOperations.Compare(compare)
-            : WireOperations.Compare(new WireCompare { Key = compare.Key, RangeEnd = compare.RangeEnd });
+            ? TxnProtoReader.ReadCompare(compare)
+            : TxnProtoReader.ReadCompare(new WireCompare { Key = compare.Key, RangeEnd = compare.RangeEnd });
 
-    private static RequestOp Operation(TxnOp operation) => operation switch
+    private static RequestOp ToRequestOp(TxnOp operation) => operation switch
     {
         TxnOp.Put put => new RequestOp
         {
@@ -185,7 +191,7 @@ public static class CommandMessages
         },
         TxnOp.DeleteRange delete => new RequestOp
         {
-            RequestDeleteRange = new RequestOp.Types.DeleteRange { Key = Bytes(delete.Keys.Start), RangeEnd = End(delete.Keys) },
+            RequestDeleteRange = new RequestOp.Types.DeleteRange { Key = Bytes(delete.Keys.Start), RangeEnd = RangeEnd(delete.Keys) },
         },
         _ => throw new ArgumentException($"A changelog has no {operation.GetType().Name}.", nameof(operation)),
     };

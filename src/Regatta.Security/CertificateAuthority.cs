@@ -10,11 +10,11 @@ namespace Regatta.Security;
 /// </summary>
 public sealed class CertificateAuthority : IDisposable
 {
-    internal const string ServerAuthentication = "1.3.6.1.5.5.7.3.1";
-    private const string ClientAuthentication = "1.3.6.1.5.5.7.3.2";
+    internal const string ServerAuthOid = "1.3.6.1.5.5.7.3.1";
+    private const string ClientAuthOid = "1.3.6.1.5.5.7.3.2";
 
     // Certificates are backdated by this much, so that machines with slow clocks accept them immediately.
-    private static readonly TimeSpan Overlap = TimeSpan.FromHours(1);
+    private static readonly TimeSpan NotBeforeMargin = TimeSpan.FromHours(1);
 
     private readonly X509Certificate2 _certificate;
 
@@ -29,13 +29,13 @@ public sealed class CertificateAuthority : IDisposable
     public static CertificateAuthority Create(string name, DateTimeOffset now, TimeSpan lifetime)
     {
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        CertificateRequest request = new(Subject(name, group: ""), key, HashAlgorithmName.SHA256);
+        CertificateRequest request = new(BuildSubject(name, group: ""), key, HashAlgorithmName.SHA256);
         request.CertificateExtensions.Add(
             new X509BasicConstraintsExtension(certificateAuthority: true, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(
             new X509KeyUsageExtension(X509KeyUsageFlags.KeyCertSign | X509KeyUsageFlags.CrlSign, critical: true));
         request.CertificateExtensions.Add(new X509SubjectKeyIdentifierExtension(request.PublicKey, critical: false));
-        return new CertificateAuthority(request.CreateSelfSigned(now - Overlap, now + lifetime));
+        return new CertificateAuthority(request.CreateSelfSigned(now - NotBeforeMargin, now + lifetime));
     }
 
     /// <summary>Loads a CA from its certificate and private key files, both in PEM format.</summary>
@@ -64,7 +64,7 @@ public sealed class CertificateAuthority : IDisposable
     {
         ArgumentNullException.ThrowIfNull(hosts);
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        return (Sign(new CertificateRequest(Subject(name, group), key, HashAlgorithmName.SHA256), hosts, now, lifetime), PemOf(key));
+        return (Sign(new CertificateRequest(BuildSubject(name, group), key, HashAlgorithmName.SHA256), hosts, now, lifetime), PemOf(key));
     }
 
     /// <summary>Issues a certificate in PEM format for a node that has redeemed a join token.</summary>
@@ -76,9 +76,9 @@ public sealed class CertificateAuthority : IDisposable
     public string IssueJoined(string site, IReadOnlyCollection<string> hosts, PublicKey key, DateTimeOffset now, TimeSpan lifetime)
     {
         ArgumentNullException.ThrowIfNull(hosts);
-        if (RemoteCertificate.ValidityProblem(_certificate, now) is { } problem)
+        if (PeerCertificateValidator.ValidateDates(_certificate, now) is { } problem)
             throw new CertificateException($"the CA certificate in tls.join-ca {problem}");
-        CertificateRequest request = new(Subject(site, site, CertificateNames.JoinedUnit), key, HashAlgorithmName.SHA256);
+        CertificateRequest request = new(BuildSubject(site, site, CertificateNames.JoinedNodeOrgUnit), key, HashAlgorithmName.SHA256);
         try
         {
             return Sign(request, hosts, now, lifetime);
@@ -99,25 +99,26 @@ public sealed class CertificateAuthority : IDisposable
             new X509BasicConstraintsExtension(certificateAuthority: false, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.DigitalSignature, critical: true));
         // Every certificate allows client authentication, because nodes also act as clients of other nodes.
-        OidCollection uses = [new Oid(ClientAuthentication)];
+        OidCollection usages = [new Oid(ClientAuthOid)];
         if (hosts.Count > 0)
         {
-            uses.Add(new Oid(ServerAuthentication));
-            request.CertificateExtensions.Add(Names(hosts));
+            usages.Add(new Oid(ServerAuthOid));
+            request.CertificateExtensions.Add(BuildSanExtension(hosts));
         }
 
-        request.CertificateExtensions.Add(new X509EnhancedKeyUsageExtension(uses, critical: false));
+        request.CertificateExtensions.Add(new X509EnhancedKeyUsageExtension(usages, critical: false));
         request.CertificateExtensions.Add(X509AuthorityKeyIdentifierExtension.CreateFromCertificate(
             _certificate, includeKeyIdentifier: true, includeIssuerAndSerial: false));
-        DateTimeOffset end = now + lifetime;
-        DateTimeOffset last = new(_certificate.NotAfter.ToUniversalTime());
-        DateTimeOffset first = new(_certificate.NotBefore.ToUniversalTime());
+        DateTimeOffset notAfter = now + lifetime;
+        DateTimeOffset caNotAfter = new(_certificate.NotAfter.ToUniversalTime());
+        DateTimeOffset caNotBefore = new(_certificate.NotBefore.ToUniversalTime());
         using X509Certificate2 issued = request.Create(
-            _certificate, now - Overlap > first ? now - Overlap : first, end < last ? end : last, RandomNumberGenerator.GetBytes(16));
+            _certificate, now - NotBeforeMargin > caNotBefore ? now - NotBeforeMargin : caNotBefore,
+            notAfter < caNotAfter ? notAfter : caNotAfter, RandomNumberGenerator.GetBytes(16));
         return issued.ExportCertificatePem() + "\n";
     }
 
-    private static X500DistinguishedName Subject(string name, string group, string unit = "")
+    private static X500DistinguishedName BuildSubject(string name, string group, string unit = "")
     {
         X500DistinguishedNameBuilder subject = new();
         subject.AddCommonName(name);
@@ -128,7 +129,7 @@ public sealed class CertificateAuthority : IDisposable
         return subject.Build();
     }
 
-    private static X509Extension Names(IEnumerable<string> hosts)
+    private static X509Extension BuildSanExtension(IEnumerable<string> hosts)
     {
         SubjectAlternativeNameBuilder names = new();
         foreach (string host in hosts)

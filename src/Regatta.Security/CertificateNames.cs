@@ -8,21 +8,21 @@ namespace Regatta.Security;
 public static class CertificateNames
 {
     /// <summary>The organizational unit in the certificates of nodes that have joined with a token.</summary>
-    internal const string JoinedUnit = "Regatta joined site";
+    internal const string JoinedNodeOrgUnit = "Regatta joined site";
 
-    private const string Name = "2.5.4.3";
-    private const string Organization = "2.5.4.10";
-    private const string Unit = "2.5.4.11";
+    private const string CommonNameOid = "2.5.4.3";
+    private const string OrganizationOid = "2.5.4.10";
+    private const string OrgUnitOid = "2.5.4.11";
 
     /// <summary>The certificate's host names and IP addresses, separated by commas, or "no host" if it has none.</summary>
     public static string Of(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
         X509SubjectAlternativeNameExtension? names = certificate.Extensions.OfType<X509SubjectAlternativeNameExtension>().FirstOrDefault();
-        string[] found = names is null
+        string[] hosts = names is null
             ? []
             : [.. names.EnumerateDnsNames(), .. names.EnumerateIPAddresses().Select(static address => address.ToString())];
-        return found.Length > 0 ? Printable(string.Join(", ", found)) : "no host";
+        return hosts.Length > 0 ? Printable(string.Join(", ", hosts)) : "no host";
     }
 
     /// <summary>The certificate's common name, or its whole subject if it has none, quoted for use in messages.</summary>
@@ -37,20 +37,20 @@ public static class CertificateNames
     public static bool IsForServers(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
-        X509EnhancedKeyUsageExtension? uses = certificate.Extensions.OfType<X509EnhancedKeyUsageExtension>().FirstOrDefault();
-        return uses is not null
-            && uses.EnhancedKeyUsages.Cast<Oid>().Any(static use => use.Value == CertificateAuthority.ServerAuthentication);
+        X509EnhancedKeyUsageExtension? usages = certificate.Extensions.OfType<X509EnhancedKeyUsageExtension>().FirstOrDefault();
+        return usages is not null
+            && usages.EnhancedKeyUsages.Cast<Oid>().Any(static usage => usage.Value == CertificateAuthority.ServerAuthOid);
     }
 
     /// <summary>The common name in the certificate's subject. Empty if there is none, or more than one.</summary>
-    public static string CommonName(X509Certificate2 certificate) => Parts(certificate, Name) is [var name] ? name : "";
+    public static string CommonName(X509Certificate2 certificate) => GetSubjectValues(certificate, CommonNameOid) is [var name] ? name : "";
 
     /// <summary>The organizations in the certificate's subject.</summary>
-    public static ImmutableArray<string> Organizations(X509Certificate2 certificate) => Parts(certificate, Organization);
+    public static ImmutableArray<string> Organizations(X509Certificate2 certificate) => GetSubjectValues(certificate, OrganizationOid);
 
     /// <summary>The site name in a certificate that was issued for a join token. Null for any other certificate.</summary>
     public static string? JoinedSite(X509Certificate2 certificate) =>
-        Parts(certificate, Unit).Contains(JoinedUnit) ? CommonName(certificate) : null;
+        GetSubjectValues(certificate, OrgUnitOid).Contains(JoinedNodeOrgUnit) ? CommonName(certificate) : null;
 
     /// <summary>The SHA-256 of a key's SubjectPublicKeyInfo, in hexadecimal.</summary>
     public static string HashOf(PublicKey key)
@@ -62,11 +62,11 @@ public static class CertificateNames
     /// <summary>Replaces control characters in untrusted text, so that logging the text cannot forge log lines.</summary>
     public static string Printable(string text) => string.Concat(text.Select(static c => char.IsControl(c) ? '?' : c));
 
-    private static ImmutableArray<string> Parts(X509Certificate2 certificate, string type)
+    private static ImmutableArray<string> GetSubjectValues(X509Certificate2 certificate, string oid)
     {
         ArgumentNullException.ThrowIfNull(certificate);
         return [.. certificate.SubjectName.EnumerateRelativeDistinguishedNames()
-            .Where(part => !part.HasMultipleElements && part.GetSingleElementType().Value == type)
+            .Where(part => !part.HasMultipleElements && part.GetSingleElementType().Value == oid)
             .Select(static part => part.GetSingleElementValue() ?? "")];
     }
 }

@@ -15,25 +15,26 @@ public sealed partial class CertificateStore
 
     /// <exception cref="CertificateException">A certificate or key file is missing or invalid.</exception>
     public CertificateStore(CertificateFiles files, TimeProvider time, ILogger logger)
-        : this(files, time, logger, ignoresFirstDates: false)
+        : this(files, time, logger, skipFirstDateCheck: false)
     {
     }
 
-    /// <param name="ignoresFirstDates">
+    /// <param name="skipFirstDateCheck">
     /// Whether the first certificate is used even if it is not valid by the clock. A replacement must always be valid.
     /// </param>
-    internal CertificateStore(CertificateFiles files, TimeProvider time, ILogger logger, bool ignoresFirstDates)
+    internal CertificateStore(CertificateFiles files, TimeProvider time, ILogger logger, bool skipFirstDateCheck)
     {
         ArgumentNullException.ThrowIfNull(files);
         ArgumentNullException.ThrowIfNull(time);
         _logger = logger;
         _files = new ReloadedFiles<Certificates>(
             [files.Certificate, files.Key, files.Authorities, files.JoinAuthorities],
-            () => Certificates.Load(files, ignoresFirstDates && _files is null ? null : time.GetUtcNow(), _connections),
+            () => Certificates.Load(files, skipFirstDateCheck && _files is null ? null : time.GetUtcNow(), _connections),
             renewed => LogRenewed(files.Certificate, renewed.NotAfter),
-            refused => LogRefused(refused.Message),
+            error => LogRefused(error.Message),
             time);
-        if (ignoresFirstDates && Current.Certificate is { } own && RemoteCertificate.ValidityProblem(own, time.GetUtcNow()) is { } problem)
+        if (skipFirstDateCheck && Current.Certificate is { } local
+            && PeerCertificateValidator.ValidateDates(local, time.GetUtcNow()) is { } problem)
             LogNotValid(files.Certificate, problem);
     }
 
@@ -43,8 +44,8 @@ public sealed partial class CertificateStore
     /// <summary>The certificates from the most recent valid version of the files.</summary>
     public Certificates Current => _files.Current;
 
-    /// <inheritdoc cref="TrustedConnections.IsRevoked"/>
-    internal Func<string, bool> IsRevoked { get => _connections.IsRevoked; init => _connections.IsRevoked = value; }
+    /// <inheritdoc cref="TrustedConnections.IsKeyRevoked"/>
+    internal Func<string, bool> IsKeyRevoked { get => _connections.IsKeyRevoked; init => _connections.IsKeyRevoked = value; }
 
     /// <summary>
     /// Closes the connections to peers whose CA was removed from the trusted CA file. Call it regularly, from one thread at a time. A

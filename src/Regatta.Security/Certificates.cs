@@ -14,7 +14,7 @@ public sealed class Certificates
 {
     private const SslProtocols Protocols = SslProtocols.Tls12 | SslProtocols.Tls13;
 
-    private readonly SslStreamCertificateContext? _own;
+    private readonly SslStreamCertificateContext? _context;
 
     /// <summary>The trusted CAs, or null to trust those of the operating system.</summary>
     private readonly X509Certificate2Collection? _authorities;
@@ -25,48 +25,49 @@ public sealed class Certificates
     private readonly CertificateFiles _files;
 
     private Certificates(
-        SslStreamCertificateContext? own, X509Certificate2Collection? authorities, X509Certificate2Collection joinAuthorities,
+        SslStreamCertificateContext? context, X509Certificate2Collection? authorities, X509Certificate2Collection joinAuthorities,
         TrustedConnections connections, CertificateFiles files)
     {
-        (_own, _authorities, _joinAuthorities, _connections, _files) = (own, authorities, joinAuthorities, connections, files);
+        (_context, _authorities, _joinAuthorities, _connections, _files) = (context, authorities, joinAuthorities, connections, files);
         _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
-        if (authorities?.FirstOrDefault(IsJoinAuthority) is { } both)
+        if (authorities?.FirstOrDefault(IsJoinAuthority) is { } duplicate)
             throw new CertificateException(
-                $"the CA {CertificateNames.Subject(both)} cannot be in both tls.join-ca and another CA setting, such as tls.ca; "
+                $"the CA {CertificateNames.Subject(duplicate)} cannot be in both tls.join-ca and another CA setting, such as tls.ca; "
                 + "create a separate CA for tls.join-ca with `regatta certs create --join-ca`");
     }
 
     /// <summary>The certificates in <see cref="CertificateFiles.Authorities"/>, in PEM format.</summary>
-    public string Authorities => Pem(_authorities ?? []);
+    public string Authorities => ToPem(_authorities ?? []);
 
     /// <summary>The certificates in <see cref="CertificateFiles.JoinAuthorities"/>, in PEM format.</summary>
-    public string JoinAuthorities => Pem(_joinAuthorities);
+    public string JoinAuthorities => ToPem(_joinAuthorities);
 
     /// <summary>This process's certificate, or null if it has none.</summary>
-    public X509Certificate2? Certificate => _own?.TargetCertificate;
+    public X509Certificate2? Certificate => _context?.TargetCertificate;
 
     /// <summary>When this process's certificate expires, or null if it has no certificate.</summary>
-    public DateTimeOffset? NotAfter => _own is null ? null : new DateTimeOffset(_own.TargetCertificate.NotAfter.ToUniversalTime());
+    public DateTimeOffset? NotAfter => _context is null ? null : new DateTimeOffset(_context.TargetCertificate.NotAfter.ToUniversalTime());
 
     /// <summary>Identifies each trusted CA by the first 8 bytes of its certificate's SHA-256 fingerprint.</summary>
-    internal (ulong Fingerprint, bool IsForJoins)[] Fingerprints => field ??=
+    internal (ulong Fingerprint, bool IsForJoins)[] CaFingerprints => field ??=
     [
         .. (_authorities ?? []).Concat(_joinAuthorities).Select(authority =>
             (BinaryPrimitives.ReadUInt64BigEndian(authority.GetCertHash(HashAlgorithmName.SHA256)), IsJoinAuthority(authority))).Distinct(),
     ];
 
     /// <summary>For each file, the time at which the first of its certificates expires.</summary>
-    internal (string File, DateTimeOffset NotAfter)[] Expiry => field ??=
+    internal (string File, DateTimeOffset NotAfter)[] ExpiryByFile => field ??=
     [
-        .. FirstExpiry(_files.Certificate, OwnChain()),
+        .. FirstExpiry(_files.Certificate, LocalChain()),
         .. FirstExpiry(_files.Authorities, _authorities ?? []),
         .. FirstExpiry(_files.JoinAuthorities, _joinAuthorities),
     ];
 
     /// <summary>
-    /// The same credentials for connections within a site, which a wrong clock must not prevent. See <see cref="PeerExpiry"/>.
+    /// The same credentials for connections within a site, which a wrong clock must not prevent. See <see cref="CheckPeerExpiry"/>.
     /// </summary>
-    internal Certificates WithinSite => field ??= new(_own, _authorities, _joinAuthorities, _connections, _files) { IsWithinSite = true };
+    internal Certificates WithinSite =>
+        field ??= new(_context, _authorities, _joinAuthorities, _connections, _files) { IsWithinSite = true };
 
     private bool IsWithinSite { get; init; }
 
@@ -76,9 +77,9 @@ public sealed class Certificates
     /// A file is missing or damaged, the certificate has expired, or the key belongs to another certificate.
     /// </exception>
     internal static Certificates Load(CertificateFiles files, DateTimeOffset? now, TrustedConnections connections) => new(
-        files.Certificate.Length > 0 ? Own(files.Certificate, files.Key, now) : null,
-        files.Authorities.Length > 0 ? Read(files.Authorities) : null,
-        files.JoinAuthorities.Length > 0 ? Read(files.JoinAuthorities) : [],
+        files.Certificate.Length > 0 ? LoadContext(files.Certificate, files.Key, now) : null,
+        files.Authorities.Length > 0 ? ReadPemFile(files.Authorities) : null,
+        files.JoinAuthorities.Length > 0 ? ReadPemFile(files.JoinAuthorities) : [],
         connections, files);
 
     /// <summary>Builds the TLS options for a server.</summary>
@@ -99,18 +100,18 @@ public sealed class Certificates
     {
         SslServerAuthenticationOptions options = new()
         {
-            ServerCertificateContext = _own,
+            ServerCertificateContext = _context,
             EnabledSslProtocols = Protocols,
             // Ask for a client certificate only if a CA is configured. The operating system's CAs are no substitute, because anyone can get
             // a certificate from them.
             ClientCertificateRequired = _authorities is not null,
-            CertificateChainPolicy = Policy(),
+            CertificateChainPolicy = CreateChainPolicy(),
         };
         options.RemoteCertificateValidationCallback = (stream, certificate, chain, errors) =>
         {
             if (certificate is null && !needsClientCertificate)
                 return true;
-            string? problem = Problem(certificate, chain, errors, expected: null);
+            string? problem = ValidatePeer(certificate, chain, errors, expectedHost: null);
             if (problem is not null)
                 refused(problem);
             else
@@ -136,12 +137,12 @@ public sealed class Certificates
     public SslClientAuthenticationOptions ForClient(string server, Action<SslStream> close) => new()
     {
         TargetHost = server,
-        ClientCertificateContext = _own,
+        ClientCertificateContext = _context,
         EnabledSslProtocols = Protocols,
-        CertificateChainPolicy = Policy(),
+        CertificateChainPolicy = CreateChainPolicy(),
         RemoteCertificateValidationCallback = (stream, certificate, chain, errors) =>
         {
-            if (Problem(certificate, chain, errors, server) is { } problem)
+            if (ValidatePeer(certificate, chain, errors, server) is { } problem)
                 throw new AuthenticationException(problem);
             _connections.Add(stream, chain!, () => close((SslStream)stream), expiryClock: null);
             return true;
@@ -154,13 +155,13 @@ public sealed class Certificates
     /// </returns>
     public (string Signer, byte[] Signature) Sign(byte[] data)
     {
-        if (_own is null)
+        if (_context is null)
             return ("", []);
-        using ECDsa? elliptic = _own.TargetCertificate.GetECDsaPrivateKey();
-        using RSA? rsa = _own.TargetCertificate.GetRSAPrivateKey();
-        byte[] signature = elliptic?.SignData(data, HashAlgorithmName.SHA256)
+        using ECDsa? ecdsa = _context.TargetCertificate.GetECDsaPrivateKey();
+        using RSA? rsa = _context.TargetCertificate.GetRSAPrivateKey();
+        byte[] signature = ecdsa?.SignData(data, HashAlgorithmName.SHA256)
             ?? rsa?.SignData(data, HashAlgorithmName.SHA256, RSASignaturePadding.Pss) ?? [];
-        return (Pem(_own.IntermediateCertificates.Prepend(_own.TargetCertificate)), signature);
+        return (ToPem(_context.IntermediateCertificates.Prepend(_context.TargetCertificate)), signature);
     }
 
     /// <summary>Verifies a signature that another process created with <see cref="Sign"/>.</summary>
@@ -170,18 +171,18 @@ public sealed class Certificates
     {
         try
         {
-            X509Certificate2Collection sent = [];
-            sent.ImportFromPem(signer);
-            X509Certificate2 certificate = sent.Count > 0 ? sent[0] : throw new CertificateException(
+            X509Certificate2Collection certificates = [];
+            certificates.ImportFromPem(signer);
+            X509Certificate2 certificate = certificates.Count > 0 ? certificates[0] : throw new CertificateException(
                 "the announcement of a new leader site is not signed");
-            using X509Chain chain = new() { ChainPolicy = Policy() };
-            chain.ChainPolicy.ExtraStore.AddRange(sent);
+            using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
+            chain.ChainPolicy.ExtraStore.AddRange(certificates);
             SslPolicyErrors errors = chain.Build(certificate) ? SslPolicyErrors.None : SslPolicyErrors.RemoteCertificateChainErrors;
-            if (Problem(certificate, chain, errors, expected: null) is { } problem)
+            if (ValidatePeer(certificate, chain, errors, expectedHost: null) is { } problem)
                 throw new CertificateException(problem);
-            using ECDsa? elliptic = certificate.GetECDsaPublicKey();
+            using ECDsa? ecdsa = certificate.GetECDsaPublicKey();
             using RSA? rsa = certificate.GetRSAPublicKey();
-            bool isValid = elliptic?.VerifyData(data, signature, HashAlgorithmName.SHA256)
+            bool isValid = ecdsa?.VerifyData(data, signature, HashAlgorithmName.SHA256)
                 ?? rsa?.VerifyData(data, signature, HashAlgorithmName.SHA256, RSASignaturePadding.Pss) ?? false;
             return isValid ? certificate : throw new CertificateException("the signature does not match the announcement");
         }
@@ -196,61 +197,61 @@ public sealed class Certificates
     /// <exception cref="CertificateException">This process has no valid certificate that chains to a trusted CA.</exception>
     public byte[] Root()
     {
-        using X509Chain chain = new() { ChainPolicy = Policy() };
-        chain.ChainPolicy.ExtraStore.AddRange(_own?.IntermediateCertificates.ToArray() ?? []);
-        return _own is not null && chain.Build(_own.TargetCertificate)
+        using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
+        chain.ChainPolicy.ExtraStore.AddRange(_context?.IntermediateCertificates.ToArray() ?? []);
+        return _context is not null && chain.Build(_context.TargetCertificate)
             ? chain.ChainElements[^1].Certificate.RawData
-            : throw new CertificateException(_own is null
+            : throw new CertificateException(_context is null
                 ? "this node has no certificate for replication; set tls.cert or replication.cert-filename"
                 : "this node's replication certificate failed verification "
-                    + $"({string.Join(", ", chain.ChainStatus.Select(static one => one.Status))}); "
+                    + $"({string.Join(", ", chain.ChainStatus.Select(static status => status.Status))}); "
                     + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
     }
 
     internal bool Trusts(byte[] authorityKey) => _authorityKeys?.Any(key => key.AsSpan().SequenceEqual(authorityKey)) ?? true;
 
-    private static string Pem(IEnumerable<X509Certificate2> certificates) =>
-        string.Join('\n', certificates.Select(static one => one.ExportCertificatePem()));
+    private static string ToPem(IEnumerable<X509Certificate2> certificates) =>
+        string.Join('\n', certificates.Select(static certificate => certificate.ExportCertificatePem()));
 
     private static IEnumerable<(string, DateTimeOffset)> FirstExpiry(string file, IEnumerable<X509Certificate2> certificates) =>
         certificates.Select(certificate => (file, new DateTimeOffset(certificate.NotAfter.ToUniversalTime()))).Order().Take(1);
 
     /// <summary>This process's certificate and its issuers. The root is included only if it comes from the operating system.</summary>
-    private X509Certificate2[] OwnChain()
+    private X509Certificate2[] LocalChain()
     {
-        X509Certificate2[] sent = _own is null ? [] : [_own.TargetCertificate, .. _own.IntermediateCertificates];
-        if (_own is null || _authorities is not null)
-            return sent;
-        using X509Chain chain = new() { ChainPolicy = Policy() };
-        chain.ChainPolicy.ExtraStore.AddRange(sent);
-        _ = chain.Build(_own.TargetCertificate);
-        return [.. sent, .. chain.ChainElements.Select(static element => element.Certificate)];
+        X509Certificate2[] certificates = _context is null ? [] : [_context.TargetCertificate, .. _context.IntermediateCertificates];
+        if (_context is null || _authorities is not null)
+            return certificates;
+        using X509Chain chain = new() { ChainPolicy = CreateChainPolicy() };
+        chain.ChainPolicy.ExtraStore.AddRange(certificates);
+        _ = chain.Build(_context.TargetCertificate);
+        return [.. certificates, .. chain.ChainElements.Select(static element => element.Certificate)];
     }
 
     private bool IsJoinAuthority(X509Certificate2 authority) =>
-        _joinAuthorities.Any(known => known.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));
+        _joinAuthorities.Any(joinCa => joinCa.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));
 
     /// <summary>Returns why a peer's certificate is refused, or null if it is accepted.</summary>
-    /// <param name="expected">The expected server name, or null if the peer is the client.</param>
+    /// <param name="expectedHost">The expected server name, or null if the peer is the client.</param>
     /// <remarks>
     /// A node that joins with a token gets a specially marked certificate from a separate CA, the join CA. Unmarked certificates from that
     /// CA are refused. A server also refuses a marked certificate whose CA it trusts only as an ordinary CA, so that a joined node cannot
     /// connect as an ordinary client.
     /// </remarks>
-    private string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)
+    private string? ValidatePeer(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expectedHost)
     {
-        if (RemoteCertificate.Problem(certificate, chain, errors, expected) is { } problem)
+        if (PeerCertificateValidator.Validate(certificate, chain, errors, expectedHost) is { } problem)
             return problem;
         X509Certificate2 remote = (X509Certificate2)certificate!;
-        if (_connections.IsRevoked(CertificateNames.HashOf(remote.PublicKey)))
+        if (_connections.IsKeyRevoked(CertificateNames.HashOf(remote.PublicKey)))
             return $"the certificate of {CertificateNames.Subject(remote)} has a revoked key";
-        if (IsWithinSite && PeerExpiry(chain!) is { } expired)
+        if (IsWithinSite && CheckPeerExpiry(chain!) is { } expired)
             return $"the certificate of {CertificateNames.Subject(remote)} {expired}";
         return (CertificateNames.JoinedSite(remote), IsJoinAuthority(chain!.ChainElements[^1].Certificate)) switch
         {
             (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, "
                 + "but was not issued to a node that joined with a token",
-            (not null, false) when expected is null =>
+            (not null, false) when expectedHost is null =>
                 $"the certificate of {CertificateNames.Subject(remote)} was issued for a join token, "
                     + "and is valid only between sites that trust it in tls.join-ca",
             _ => null,
@@ -262,28 +263,28 @@ public sealed class Certificates
     /// A clock by which this node's own certificate is not valid may be wrong. The date on which that certificate begins then replaces it.
     /// A peer's certificate that is not valid yet is accepted, because it shows only that this clock is late.
     /// </remarks>
-    private string? PeerExpiry(X509Chain chain)
+    private string? CheckPeerExpiry(X509Chain chain)
     {
         DateTimeOffset now = chain.ChainPolicy.VerificationTime;
-        if (Certificate is { } own && RemoteCertificate.ValidityProblem(own, now) is not null)
-            now = own.NotBefore;
-        X509Certificate2 first = chain.ChainElements.Select(static one => one.Certificate).MinBy(static one => one.NotAfter)!;
-        return first.NotAfter.ToUniversalTime() < now.UtcDateTime ? RemoteCertificate.ValidityProblem(first, now) : null;
+        if (Certificate is { } local && PeerCertificateValidator.ValidateDates(local, now) is not null)
+            now = local.NotBefore;
+        X509Certificate2 earliest = chain.ChainElements.Select(static entry => entry.Certificate).MinBy(static entry => entry.NotAfter)!;
+        return earliest.NotAfter.ToUniversalTime() < now.UtcDateTime ? PeerCertificateValidator.ValidateDates(earliest, now) : null;
     }
 
-    private static SslStreamCertificateContext Own(string file, string keyFile, DateTimeOffset? now)
+    private static SslStreamCertificateContext LoadContext(string file, string keyFile, DateTimeOffset? now)
     {
-        X509Certificate2Collection chain = Read(file);
+        X509Certificate2Collection chain = ReadPemFile(file);
         if (keyFile.Length == 0)
             throw new CertificateException($"the certificate '{file}' was given without its private key; specify the key file too");
         X509Certificate2 certificate;
         try
         {
-            using X509Certificate2 read = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
+            using X509Certificate2 loaded = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
             // Round-trip the key through PKCS #12, because TLS on Windows cannot use a key loaded from PEM. Use the cheapest encryption
             // settings, since the export has no password and stays in memory.
             PbeParameters cheapest = new(PbeEncryptionAlgorithm.TripleDes3KeyPkcs12, HashAlgorithmName.SHA1, iterationCount: 1);
-            certificate = X509CertificateLoader.LoadPkcs12(read.ExportPkcs12(cheapest, password: null), password: null);
+            certificate = X509CertificateLoader.LoadPkcs12(loaded.ExportPkcs12(cheapest, password: null), password: null);
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
@@ -296,18 +297,18 @@ public sealed class Certificates
             throw new CertificateException($"the private key file '{keyFile}' cannot be read: {e.Message}", e);
         }
 
-        if (now is not null && RemoteCertificate.ValidityProblem(certificate, now.Value) is { } problem)
+        if (now is not null && PeerCertificateValidator.ValidateDates(certificate, now.Value) is { } problem)
             throw new CertificateException($"the certificate '{file}' {problem}");
         chain.RemoveAt(0);
         return SslStreamCertificateContext.Create(certificate, chain, offline: true);
     }
 
-    private static X509Certificate2Collection Read(string file)
+    private static X509Certificate2Collection ReadPemFile(string file)
     {
-        X509Certificate2Collection found = [];
+        X509Certificate2Collection certificates = [];
         try
         {
-            found.ImportFromPemFile(file);
+            certificates.ImportFromPemFile(file);
         }
         catch (CryptographicException e)
         {
@@ -318,12 +319,12 @@ public sealed class Certificates
             throw new CertificateException($"the certificate '{file}' cannot be read: {e.Message}", e);
         }
 
-        return found.Count > 0
-            ? found
+        return certificates.Count > 0
+            ? certificates
             : throw new CertificateException($"'{file}' has no certificate in PEM format (-----BEGIN CERTIFICATE-----)");
     }
 
-    private X509ChainPolicy Policy()
+    private X509ChainPolicy CreateChainPolicy()
     {
         // Do not check the CA's revocation lists, which a site that is cut off cannot fetch. Regatta replicates its own revoked keys.
         X509ChainPolicy policy = new() { RevocationMode = X509RevocationMode.NoCheck, DisableCertificateDownloads = true };

@@ -12,15 +12,15 @@ public sealed class ReloadedFiles<T>
 {
     private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
 
-    private readonly string[] _files;
+    private readonly string[] _paths;
     private readonly Func<T> _load;
-    private readonly Action<T> _renewed;
-    private readonly Action<CertificateException> _refused;
+    private readonly Action<T> _onReloaded;
+    private readonly Action<CertificateException> _onError;
     private readonly TimeProvider _time;
     private readonly Lock _gate = new();
     private T _current;
-    private ulong _hash;
-    private ulong? _refusedHash;
+    private ulong _contentHash;
+    private ulong? _invalidContentHash;
     private long _checkedAt;
 
     /// <param name="files">The paths of the files to check for changes. Empty paths are ignored.</param>
@@ -31,8 +31,8 @@ public sealed class ReloadedFiles<T>
     {
         ArgumentNullException.ThrowIfNull(load);
         ArgumentNullException.ThrowIfNull(time);
-        (_files, _load, _renewed, _refused, _time) = (files, load, renewed, refused, time);
-        _hash = Hash();
+        (_paths, _load, _onReloaded, _onError, _time) = (files, load, renewed, refused, time);
+        _contentHash = HashFiles();
         _current = load();
         _checkedAt = time.GetTimestamp();
     }
@@ -47,7 +47,7 @@ public sealed class ReloadedFiles<T>
                 if (_time.GetElapsedTime(_checkedAt) >= CheckInterval)
                 {
                     _checkedAt = _time.GetTimestamp();
-                    Check();
+                    ReloadIfChanged();
                 }
 
                 return _current;
@@ -60,15 +60,15 @@ public sealed class ReloadedFiles<T>
     {
         lock (_gate)
         {
-            _refusedHash = null;
-            Check();
+            _invalidContentHash = null;
+            ReloadIfChanged();
         }
     }
 
-    private void Check()
+    private void ReloadIfChanged()
     {
-        ulong hash = Hash();
-        if (hash == _hash)
+        ulong hash = HashFiles();
+        if (hash == _contentHash)
             return;
         try
         {
@@ -78,22 +78,22 @@ public sealed class ReloadedFiles<T>
         {
             // Report the error once, but retry at every check: the files might become valid, or might have been read halfway through a
             // replacement.
-            if (hash != _refusedHash)
-                _refused(e);
-            _refusedHash = hash;
+            if (hash != _invalidContentHash)
+                _onError(e);
+            _invalidContentHash = hash;
             return;
         }
 
-        _hash = hash;
-        _refusedHash = null;
-        _renewed(_current);
+        _contentHash = hash;
+        _invalidContentHash = null;
+        _onReloaded(_current);
     }
 
     // Hashes the content: modification times would miss a replaced symbolic link, which is how Kubernetes renews files.
-    private ulong Hash()
+    private ulong HashFiles()
     {
         XxHash3 hash = new();
-        foreach (string file in _files)
+        foreach (string file in _paths)
         {
             try
             {

@@ -9,7 +9,7 @@ public static class TlsFailure
     /// <summary>The explanation given when the peer responds with data that is not TLS.</summary>
     public const string NoTls = "the other side does not use TLS there";
 
-    private static readonly (string Part, string Meaning)[] Known =
+    private static readonly (string Substring, string Explanation)[] KnownErrors =
     [
         ("alert certificate required", "the server requires a client certificate"),
         ("alert certificate expired", "the server refuses the client's certificate: it has expired"),
@@ -24,8 +24,9 @@ public static class TlsFailure
     {
         for (Exception? cause = e; cause is not null; cause = cause.InnerException)
         {
-            if (Known.FirstOrDefault(known => cause.Message.Contains(known.Part, StringComparison.Ordinal)).Meaning is { } meaning)
-                return meaning;
+            if (KnownErrors.FirstOrDefault(error => cause.Message.Contains(error.Substring, StringComparison.Ordinal)).Explanation
+                is { } explanation)
+                return explanation;
         }
 
         return null;

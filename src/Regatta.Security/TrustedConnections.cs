@@ -9,20 +9,20 @@ namespace Regatta.Security;
 /// </summary>
 internal sealed class TrustedConnections
 {
-    private readonly ConditionalWeakTable<object, Connection> _open = [];
+    private readonly ConditionalWeakTable<object, TrackedTlsConnection> _connections = [];
 
     /// <summary>Tells whether a key is revoked, given its <see cref="CertificateNames.HashOf">hash</see>.</summary>
-    public Func<string, bool> IsRevoked { get; set; } = static _ => false;
+    public Func<string, bool> IsKeyRevoked { get; set; } = static _ => false;
 
     /// <summary>Registers a connection, so that it is closed if the peer's certificate stops being trusted.</summary>
     /// <param name="stream">The connection's TLS stream.</param>
     /// <param name="chain">The peer's certificate chain, as validated by the handshake.</param>
     /// <param name="expiryClock">If set, the connection is also closed when a certificate of the chain expires.</param>
-    public void Add(object stream, X509Chain chain, Action close, TimeProvider? expiryClock) => _open.AddOrUpdate(
+    public void Add(object stream, X509Chain chain, Action close, TimeProvider? expiryClock) => _connections.AddOrUpdate(
         stream,
-        new Connection(
+        new TrackedTlsConnection(
             chain.ChainElements[^1].Certificate.GetPublicKey(), CertificateNames.HashOf(chain.ChainElements[0].Certificate.PublicKey),
-            expiryClock is null ? static () => false : CountDown(chain, expiryClock), close));
+            expiryClock is null ? static () => false : CreateExpiryCheck(chain, expiryClock), close));
 
     /// <summary>
     /// Closes the connections that both this call and the previous one found untrusted. The delay lets requests in flight finish.
@@ -31,13 +31,14 @@ internal sealed class TrustedConnections
     public bool CloseUntrusted(Certificates current)
     {
         bool hasClosed = false;
-        foreach ((object stream, Connection connection) in _open)
+        foreach ((object stream, TrackedTlsConnection connection) in _connections)
         {
             bool wasUntrusted = connection.IsUntrusted;
-            connection.IsUntrusted = !current.Trusts(connection.AuthorityKey) || IsRevoked(connection.KeyHash) || connection.HasExpired();
+            connection.IsUntrusted = !current.Trusts(connection.AuthorityKey) || IsKeyRevoked(connection.KeyHash)
+                || connection.HasExpired();
             if (!wasUntrusted || !connection.IsUntrusted)
                 continue;
-            _open.Remove(stream);
+            _connections.Remove(stream);
             connection.Close();
             hasClosed = true;
         }
@@ -46,18 +47,19 @@ internal sealed class TrustedConnections
     }
 
     // Counts elapsed time from the handshake on, so that a later jump of the time of day closes no connection.
-    private static Func<bool> CountDown(X509Chain chain, TimeProvider time)
+    private static Func<bool> CreateExpiryCheck(X509Chain chain, TimeProvider time)
     {
-        TimeSpan left = chain.ChainElements.Min(static one => one.Certificate.NotAfter.ToUniversalTime()) - time.GetUtcNow().UtcDateTime;
-        long opened = time.GetTimestamp();
-        return () => time.GetElapsedTime(opened) > left;
+        TimeSpan lifetime =
+            chain.ChainElements.Min(static element => element.Certificate.NotAfter.ToUniversalTime()) - time.GetUtcNow().UtcDateTime;
+        long openedAt = time.GetTimestamp();
+        return () => time.GetElapsedTime(openedAt) > lifetime;
     }
 
     /// <summary>An open TLS connection: the peer's root CA and key, and a callback that closes the connection.</summary>
     /// <param name="AuthorityKey">
     /// The root CA's public key. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
     /// </param>
-    private sealed record Connection(byte[] AuthorityKey, string KeyHash, Func<bool> HasExpired, Action Close)
+    private sealed record TrackedTlsConnection(byte[] AuthorityKey, string KeyHash, Func<bool> HasExpired, Action Close)
     {
         public bool IsUntrusted { get; set; }
     }

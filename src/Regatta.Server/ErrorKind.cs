@@ -2,7 +2,7 @@ namespace Regatta.Server;
 
 /// <summary>
 /// Why a call failed. The general kinds match the gRPC status codes in name and number. Each specific kind refines a general one (see
-/// <see cref="ServerError.General"/>), for protocols or callers that need the distinction.
+/// <see cref="ServerError.GeneralKind"/>), for protocols or callers that need the distinction.
 /// </summary>
 /// <remarks>
 /// Never rename or renumber a kind: clients receive the names, such as TABLE_NOT_FOUND, and nodes exchange the numbers. The summaries are

@@ -3,8 +3,8 @@ namespace Regatta.Server;
 /// <summary>Lists names in a message, which must stay short in a fleet of any size.</summary>
 internal static class NameList
 {
-    private const int MaxNames = 10;
+    private const int MaxListedNames = 10;
 
-    public static string Names(string[] names) =>
-        string.Join(", ", names.Take(MaxNames)) + (names.Length > MaxNames ? $" and {names.Length - MaxNames} more" : "");
+    public static string FormatNames(string[] names) =>
+        string.Join(", ", names.Take(MaxListedNames)) + (names.Length > MaxListedNames ? $" and {names.Length - MaxListedNames} more" : "");
 }

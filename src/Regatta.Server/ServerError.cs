@@ -37,7 +37,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public ImmutableSortedDictionary<string, string> Metadata { get; init; } = ImmutableSortedDictionary<string, string>.Empty;
 
     /// <summary>The broad category that <see cref="Kind"/> belongs to, such as NotFound for TableNotFound.</summary>
-    public ErrorKind General => Kind switch
+    public ErrorKind GeneralKind => Kind switch
     {
         ErrorKind.NotLeaderSite or ErrorKind.NoLeader or ErrorKind.NodeCutOff => ErrorKind.Unavailable,
         ErrorKind.TableNotFound or ErrorKind.LeaseNotFound or ErrorKind.LeaseEndedInQueue or ErrorKind.NoHistory => ErrorKind.NotFound,
@@ -61,11 +61,11 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
             $"revision {revision} does not belong to this site's ring: in a staged table, each ring has its own revision numbers; "
             + "use a revision that you read at this site, or the latest one");
 
-    public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
-        ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {jump.Revision}, "
-            + $"and the last one before the jump is {jump.Previous}"
+    public static ServerError RevisionDiscarded(long revision, HistoryBreak historyBreak) => Precondition(historyBreak.Skips(revision)
+        ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {historyBreak.Revision}, "
+            + $"and the last one before the jump is {historyBreak.RevisionBeforeBreak}"
         : $"an earlier recovery (such as a restore or forced promotion) may have discarded revision {revision}; choose a time, or a "
-            + $"revision from {jump.Earlier} on");
+            + $"revision from {historyBreak.EarlierBreakRevision} on");
 
     public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
 
@@ -74,7 +74,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static ServerError Unavailable(string message) => new(ErrorKind.Unavailable, message);
 
     /// <summary>Converts a storage exception to the error for the client. Returns null for other exceptions.</summary>
-    public static ServerError? OfStorage(Exception exception) => exception switch
+    public static ServerError? FromStorageException(Exception exception) => exception switch
     {
         StorageCorruptionException or InvalidDataException => new ServerError(ErrorKind.DataLoss, exception.Message),
         StorageException => new ServerError(ErrorKind.Internal, exception.Message),

@@ -10,12 +10,12 @@ namespace Regatta.Server;
 internal static class WireBytes
 {
     /// <summary>Wraps the memory without copying it.</summary>
-    public static ByteString Bytes(ReadOnlyMemory<byte> bytes) => bytes.IsEmpty ? ByteString.Empty : UnsafeByteOperations.UnsafeWrap(bytes);
+    public static ByteString Wrap(ReadOnlyMemory<byte> bytes) => bytes.IsEmpty ? ByteString.Empty : UnsafeByteOperations.UnsafeWrap(bytes);
 
     /// <summary>Encodes the running hash of a table's history. An unknown (null) hash becomes an empty field.</summary>
-    public static ByteString Hash(ChainHash? chain) => chain is { } known ? Hash(known.Value) : ByteString.Empty;
+    public static ByteString EncodeHash(ChainHash? chain) => chain is { } hash ? EncodeHash(hash.Value) : ByteString.Empty;
 
-    public static ByteString Hash(UInt128 value)
+    public static ByteString EncodeHash(UInt128 value)
     {
         byte[] bytes = new byte[ChainHash.Bytes];
         BinaryPrimitives.WriteUInt128BigEndian(bytes, value);
@@ -23,10 +23,9 @@ internal static class WireBytes
     }
 
     /// <exception cref="IOException">The field is not exactly 16 bytes long.</exception>
-    public static UInt128 HashOf(ByteString bytes) => bytes.Length == ChainHash.Bytes
+    public static UInt128 DecodeHash(ByteString bytes) => bytes.Length == ChainHash.Bytes
         ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
         : throw new IOException("a node's answer holds a malformed hash");
 
-    /// <summary>The inverse of <see cref="Hash(ChainHash?)"/>.</summary>
-    public static ChainHash? ChainOf(ByteString bytes) => bytes.IsEmpty ? null : new ChainHash(HashOf(bytes));
+    public static ChainHash? DecodeChainHash(ByteString bytes) => bytes.IsEmpty ? null : new ChainHash(DecodeHash(bytes));
 }

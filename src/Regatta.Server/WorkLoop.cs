@@ -14,26 +14,27 @@ internal static partial class WorkLoop
     /// <param name="pass">Does the work once, and returns the maximum time to wait before the next pass.</param>
     /// <param name="signals">Raising any of these signals starts the next pass early.</param>
     public static Task RunAsync(
-        Func<CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger, CancellationToken stopping) =>
+        Func<CancellationToken, Task<TimeSpan>> pass, WakeAllSignal[] signals, TimeProvider time, ILogger logger,
+        CancellationToken stopping) =>
         RunAsync((_, token) => pass(token), signals, time, logger, stopping);
 
     /// <summary>
     /// Calls <c>pass</c> repeatedly until cancelled, logging any errors. Each call returns how long to wait before the next. The wait ends
-    /// early on a change in one of <c>signals</c>, or in a signal or Raft group that the call added to its <c>NextChange</c> argument.
+    /// early on a change in one of <c>signals</c>, or in a signal or Raft group that the call added to its <c>ChangeWaiter</c> argument.
     /// </summary>
     public static async Task RunAsync(
-        Func<NextChange, CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger,
+        Func<ChangeWaiter, CancellationToken, Task<TimeSpan>> pass, WakeAllSignal[] signals, TimeProvider time, ILogger logger,
         CancellationToken stopping)
     {
         object loop = new();
         while (!stopping.IsCancellationRequested)
         {
-            NextChange next = new();
-            next.Of(signals);
+            ChangeWaiter waiter = new();
+            waiter.Register(signals);
             TimeSpan delay = RetryDelay;
             try
             {
-                delay = await pass(next, stopping);
+                delay = await pass(waiter, stopping);
                 FailingLoops.RecordPass(loop, error: null);
             }
             catch (Exception e)
@@ -43,20 +44,19 @@ internal static partial class WorkLoop
                     LogFailed(logger, IsExpected(e) ? LogLevel.Warning : LogLevel.Error, e);
             }
 
-            await next.WaitAsync(time.Align(delay), time, stopping);
+            await waiter.WaitAsync(time.Align(delay), time, stopping);
         }
 
         FailingLoops.RecordPass(loop, error: null);
     }
 
-    /// <summary>Calls <c>pass</c> once per interval, until cancelled.</summary>
     public static Task RunAsync(
         Func<CancellationToken, Task> pass, TimeSpan interval, TimeProvider time, ILogger logger, CancellationToken stopping) => RunAsync(
         async token =>
         {
-            long started = time.GetTimestamp();
+            long startedAt = time.GetTimestamp();
             await pass(token);
-            return TimeSpan.FromTicks(Math.Max(TimeSpan.TicksPerMillisecond, (interval - time.GetElapsedTime(started)).Ticks));
+            return TimeSpan.FromTicks(Math.Max(TimeSpan.TicksPerMillisecond, (interval - time.GetElapsedTime(startedAt)).Ticks));
         },
         [], time, logger, stopping);
 
@@ -66,16 +66,16 @@ internal static partial class WorkLoop
     /// </summary>
     public static async Task RunAllAsync(Func<CancellationToken, Task>[] loops, CancellationToken stopping)
     {
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping);
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(stopping);
         await Task.WhenAll(loops.Select(async loop =>
         {
             try
             {
-                await loop(ending.Token);
+                await loop(cancellation.Token);
             }
             catch
             {
-                await ending.CancelAsync();
+                await cancellation.CancelAsync();
                 throw;
             }
         }));

@@ -40,7 +40,7 @@ public sealed record StorageOptions
     /// <summary>
     /// The node's file descriptor limit. It determines how many tables the node can open, and how many files each can keep open.
     /// </summary>
-    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
+    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.ForCurrentProcess();
 
     /// <summary>
     /// How many bytes of changelog are written between two entries of its sparse index. Compaction by size or age works in steps of this
@@ -51,18 +51,18 @@ public sealed record StorageOptions
     /// <exception cref="ArgumentOutOfRangeException">A value is out of its range.</exception>
     internal void Validate()
     {
-        Check(BlockCacheBytes, MiB, MiB << 20, nameof(BlockCacheBytes));
-        Check(WriteBufferBytes, MiB, MiB << 20, nameof(WriteBufferBytes));
-        Check(TableWriteBufferBytes, 64 << 10, 4L << 30, nameof(TableWriteBufferBytes));
-        Check(BlockBytes, 1 << 10, 1 << 20, nameof(BlockBytes));
-        Check(FilterBitsPerKey, 1, 30, nameof(FilterBitsPerKey));
-        Check(CompactionThreads, 1, 64, nameof(CompactionThreads));
-        Check(FlushThreads, 1, 64, nameof(FlushThreads));
-        Check(ChangelogMarkBytes, 1 << 10, 1 << 30, nameof(ChangelogMarkBytes));
+        CheckRange(BlockCacheBytes, MiB, MiB << 20, nameof(BlockCacheBytes));
+        CheckRange(WriteBufferBytes, MiB, MiB << 20, nameof(WriteBufferBytes));
+        CheckRange(TableWriteBufferBytes, 64 << 10, 4L << 30, nameof(TableWriteBufferBytes));
+        CheckRange(BlockBytes, 1 << 10, 1 << 20, nameof(BlockBytes));
+        CheckRange(FilterBitsPerKey, 1, 30, nameof(FilterBitsPerKey));
+        CheckRange(CompactionThreads, 1, 64, nameof(CompactionThreads));
+        CheckRange(FlushThreads, 1, 64, nameof(FlushThreads));
+        CheckRange(ChangelogMarkBytes, 1 << 10, 1 << 30, nameof(ChangelogMarkBytes));
     }
 
-    private static void Check(long value, long least, long most, string name)
+    private static void CheckRange(long value, long min, long max, string name)
     {
-        if (value < least || value > most) throw new ArgumentOutOfRangeException(name, value, $"must be between {least} and {most}");
+        if (value < min || value > max) throw new ArgumentOutOfRangeException(name, value, $"must be between {min} and {max}");
     }
 }

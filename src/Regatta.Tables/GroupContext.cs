@@ -17,48 +17,46 @@ internal sealed record GroupContext(
     ILoggerFactory Loggers,
     TimeProvider Time)
 {
-    /// <summary>Free space on the disks of the site.</summary>
-    public SiteDisks Disks { get; } = new(Members, Disk, Time);
+    public SiteDiskTracker Disks { get; } = new(Members, Disk, Time);
 
-    /// <summary>The Raft engine that replicates the logs of all groups on this node.</summary>
     public INodeConsensus Consensus { get; } = Options.Engine.Start(
         new EngineContext(NodeId, Members, Log, ScratchPath, FailStop, Options, Loggers, Time));
 
     /// <summary>Held during a flush that replication asks for. Each blocks a thread, and all tables can be fenced at once.</summary>
-    public SemaphoreSlim Flushing { get; } = new(1);
+    public SemaphoreSlim ReplicationFlushLock { get; } = new(1);
 
     /// <summary>Returns the id of this site, once the node belongs to one.</summary>
-    public Func<Guid> Site { get; init; } = static () => Guid.Empty;
+    public Func<Guid> GetSiteId { get; init; } = static () => Guid.Empty;
 
     /// <summary>
     /// Called when a group needs a snapshot, because the log entries that it needs are gone. May be called repeatedly from any thread; must
     /// be cheap.
     /// </summary>
-    public Action<SnapshotNeed> NeedSnapshot { get; init; } = static _ => { };
+    public Action<SnapshotCatchUpRequest> RequestSnapshot { get; init; } = static _ => { };
 
     /// <summary>
     /// Called with a group's id when a divergence check finds that this node's copy matches the Raft leader's history, so that the node can
     /// start serving the table.
     /// </summary>
-    public Action<long> HistoryAgrees { get; init; } = static _ => { };
+    public Action<long> OnHistoryVerified { get; init; } = static _ => { };
 
     /// <summary>Called with a group's id after a commit or a membership change. May run on any thread and must be cheap.</summary>
-    public Action<long> Changed { get; init; } = static _ => { };
+    public Action<long> OnCommitOrMemberChange { get; init; } = static _ => { };
 
     /// <summary>Returns a task that completes when the node's memtables have room for more writes.</summary>
-    public Func<Task> Throttle { get; init; } = static () => Task.CompletedTask;
+    public Func<Task> WaitForMemtableRoom { get; init; } = static () => Task.CompletedTask;
 
     /// <summary>Called with a group's id after its leader has changed. May run on any thread and must be cheap.</summary>
-    public Action<long> LeaderChanged { get; init; } = static _ => { };
+    public Action<long> OnLeaderChanged { get; init; } = static _ => { };
 }
 
-/// <summary>A Raft group's request to fetch a snapshot whose log index is at least <c>LeastIndex</c>.</summary>
+/// <summary>A Raft group's request to fetch a snapshot whose log index is at least <c>MinIndex</c>.</summary>
 /// <param name="LeaderNodeId">The leader to fetch from, or 0 to use any node that has the snapshot.</param>
-internal readonly record struct SnapshotNeed(long GroupId, long LeaderNodeId, long LeastIndex)
+internal readonly record struct SnapshotCatchUpRequest(long GroupId, long LeaderNodeId, long MinIndex)
 {
     /// <summary>
     /// Whether this node's copy of the table has diverged from the Raft leader's. If so, the snapshot replaces the copy even if the copy
-    /// has a higher log index, and a snapshot below <c>LeastIndex</c> is accepted if no newer one arrives in time.
+    /// has a higher log index, and a snapshot below <c>MinIndex</c> is accepted if no newer one arrives in time.
     /// </summary>
-    public bool IsOtherHistory { get; init; }
+    public bool HasDiverged { get; init; }
 }

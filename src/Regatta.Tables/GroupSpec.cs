@@ -12,24 +12,24 @@ namespace Regatta.Tables;
 public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnation)
 {
     /// <summary>
-    /// Whether the table supports reads at earlier revisions (<see cref="ITableReader.OpenPast"/>), at a small extra cost per write.
+    /// Whether the table supports reads at earlier revisions (<see cref="ITableReader.OpenViewAt"/>), at a small extra cost per write.
     /// </summary>
     public bool KeepsHistory { get; init; }
 
     /// <summary>
     /// Whether the node serves the table right after its start, without first checking its copy against the Raft leader's. See
-    /// <c>IGroupHost.HasUsableState</c>.
+    /// <c>IGroupHost.CanServeLocalCopy</c>.
     /// </summary>
-    public bool IsServedUncompared { get; init; }
+    public bool ServesBeforeHistoryCheck { get; init; }
 
     /// <summary>
     /// Whether to flush each change within about a second. After a crash, the node then sees the change at once, without waiting for a
     /// leader to confirm that it was committed. Meant for tables that rarely change. Ignored on single-node sites.
     /// </summary>
-    public bool FlushesAtOnce { get; init; }
+    public bool FlushesEagerly { get; init; }
 
     /// <summary>Whether the changelog is compacted only by size, and never by age.</summary>
-    public bool KeepsOldChanges { get; init; }
+    public bool IgnoresChangelogAge { get; init; }
 
     /// <summary>Whether a node with a full disk still takes the group's entries and snapshots. Meant for the catalogue.</summary>
     public bool IgnoresFullDisk { get; init; }
@@ -37,5 +37,5 @@ public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnatio
     /// <summary>
     /// Given a command and the table's bytes on disk, returns the worst disk level at which the command is accepted.
     /// </summary>
-    public Func<TableCommand, long, DiskLevel> WorstDiskLevel { get; init; } = DiskReserve.WorstLevel;
+    public Func<TableCommand, long, DiskLevel> GetWorstAllowedDiskLevel { get; init; } = DiskReservePolicy.GetWorstAllowedLevel;
 }

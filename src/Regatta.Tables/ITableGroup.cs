@@ -34,7 +34,7 @@ public interface ITableGroup : IAsyncDisposable
     /// <returns>The timestamp, or null if this node is not the leader or cannot confirm its leadership.</returns>
     /// <exception cref="OperationCanceledException">Cancelled before all committed entries were applied here.</exception>
     /// <exception cref="TableClosedException">The group has stopped.</exception>
-    ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken);
+    ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken);
 
     /// <summary>Completes when <see cref="ITableReader.Revision"/> is at least <paramref name="revision"/>.</summary>
     /// <exception cref="OperationCanceledException">Cancelled before the revision was reached.</exception>
@@ -42,8 +42,8 @@ public interface ITableGroup : IAsyncDisposable
     ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Like <see cref="WaitForRevisionAsync"/>, but waits for <see cref="ITableReader.Compacted"/>. A separate wait is needed because a
-    /// compaction does not advance the table's revision.
+    /// Like <see cref="WaitForRevisionAsync"/>, but waits for <see cref="ITableReader.CompactRevision"/>. A separate wait is needed because
+    /// a compaction does not advance the table's revision.
     /// </summary>
     Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken);
 
@@ -54,13 +54,13 @@ public interface ITableGroup : IAsyncDisposable
     /// <returns>The view, which the caller disposes; or null if this node's table is already past the requested revision.</returns>
     /// <exception cref="OperationCanceledException">The call was cancelled. No view is left open.</exception>
     /// <exception cref="TableClosedException">The group has stopped.</exception>
-    ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken);
+    ValueTask<ViewWithChainHash?> OpenViewAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>
     /// Makes all that is applied survive the loss of this node's Raft log. Does nothing if other nodes have the log too, the disk is too
     /// full, or the group has stopped. A group without files need not implement this.
     /// </summary>
-    Task FlushIfAloneAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    Task FlushIfSingleNodeAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     /// <summary>Makes the given node the group's Raft leader. Can be called on any node. Writes wait during the transfer.</summary>
     /// <returns>Null if the target node is now the leader; otherwise the reason for the failure.</returns>
@@ -82,13 +82,12 @@ public interface ITableGroup : IAsyncDisposable
     /// have not been compared since the node started. As cheap to read as <see cref="Term"/>. <see cref="Status"/> reports the reason as a
     /// fault.
     /// </summary>
-    string? Withheld { get; }
+    string? UnavailableReason { get; }
 
     /// <summary>The group's status, for operators. Too expensive to read on every request, because it can query the databases.</summary>
     GroupStatus Status { get; }
 }
 
-/// <summary>The outcome of a proposed write: its <see cref="Result"/> if it was applied, or a failure with its reason.</summary>
 public readonly record struct ProposalOutcome(CommandResult? Result, GroupFailure Failure, string? Reason)
 {
     public static ProposalOutcome Applied(CommandResult result) => new(result, GroupFailure.None, null);
@@ -96,7 +95,6 @@ public readonly record struct ProposalOutcome(CommandResult? Result, GroupFailur
     public static ProposalOutcome Failed(GroupFailure failure, string reason) => new(null, failure, reason);
 }
 
-/// <summary>The outcome of the wait that precedes a linearizable read (ReadIndex): success, or a failure with its reason.</summary>
 public readonly record struct BarrierOutcome(GroupFailure Failure, string? Reason)
 {
     public bool Succeeded => Failure == GroupFailure.None;

@@ -10,24 +10,23 @@ namespace Regatta.Tables;
 /// <remarks>Nodes that run in the same process can share this static state, because a revision has the same trace on all nodes.</remarks>
 public static class TracedWrites
 {
-    /// <summary>Name of the <see cref="ActivitySource"/>.</summary>
     public const string SourceName = "Regatta.Tables";
 
-    private const int Kept = 1000;
+    private const int MaxTraces = 1000;
 
     private static readonly ActivitySource Source = new(SourceName);
     private static readonly Lock Gate = new();
-    private static readonly Dictionary<(Incarnation, long), ActivityContext> Known = [];
-    private static readonly Queue<(Incarnation, long)> Order = new();
+    private static readonly Dictionary<(Incarnation, long), ActivityContext> Traces = [];
+    private static readonly Queue<(Incarnation, long)> InsertionOrder = new();
 
     public static void Add(Incarnation table, long revision, ActivityContext trace)
     {
         lock (Gate)
         {
-            if (Known.TryAdd((table, revision), trace))
-                Order.Enqueue((table, revision));
-            if (Order.Count > Kept)
-                Known.Remove(Order.Dequeue());
+            if (Traces.TryAdd((table, revision), trace))
+                InsertionOrder.Enqueue((table, revision));
+            if (InsertionOrder.Count > MaxTraces)
+                Traces.Remove(InsertionOrder.Dequeue());
         }
     }
 
@@ -35,22 +34,22 @@ public static class TracedWrites
     public static ActivityContext? Find(Incarnation table, long revision)
     {
         // Fast path without the lock: usually no writes are traced.
-        if (Known.Count == 0)
+        if (Traces.Count == 0)
             return null;
         lock (Gate)
-            return Known.TryGetValue((table, revision), out ActivityContext trace) ? trace : null;
+            return Traces.TryGetValue((table, revision), out ActivityContext trace) ? trace : null;
     }
 
     /// <summary>Begins a span for each traced write of a batch.</summary>
-    /// <param name="before">The revision before the batch.</param>
+    /// <param name="baseRevision">The revision before the batch.</param>
     /// <param name="count">The number of revisions in the batch.</param>
     /// <returns>The started spans, which the caller must dispose.</returns>
-    public static IReadOnlyList<Activity> Begin(string name, Incarnation table, long before, int count)
+    public static IReadOnlyList<Activity> StartSpans(string name, Incarnation table, long baseRevision, int count)
     {
-        if (Known.Count == 0 || !Source.HasListeners())
+        if (Traces.Count == 0 || !Source.HasListeners())
             return [];
         List<Activity> spans = [];
-        for (long revision = before + 1; revision <= before + count; revision++)
+        for (long revision = baseRevision + 1; revision <= baseRevision + count; revision++)
         {
             if (Find(table, revision) is { } trace && Source.StartActivity(name, ActivityKind.Consumer, trace) is { } span)
                 spans.Add(span.SetTag("regatta.revision", revision));

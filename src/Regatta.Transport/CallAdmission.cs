@@ -4,56 +4,53 @@ namespace Regatta.Transport;
 /// Flow control: limits the bytes of requests that one Raft group has in flight to one node. Further calls wait in order. Not thread-safe:
 /// guarded by the lock of its <see cref="Outbox"/>.
 /// </summary>
-internal sealed class CallAdmission(long limit)
+internal sealed class CallAdmission(long maxBytesInFlight)
 {
-    private readonly LinkedList<OutgoingCall> _waiting = new();
-    private long _taken;
+    private readonly LinkedList<OutgoingCall> _waitQueue = new();
+    private long _bytesInFlight;
 
-    public bool IsIdle => _taken == 0 && _waiting.Count == 0;
+    public bool IsIdle => _bytesInFlight == 0 && _waitQueue.Count == 0;
 
-    public int Waiting => _waiting.Count;
+    public int WaitingCount => _waitQueue.Count;
 
     /// <summary>Admits a call if it fits within the in-flight limit and no other call is waiting. Otherwise, queues the call.</summary>
     /// <returns>True if the call may be sent at once.</returns>
-    public bool Enter(OutgoingCall call)
+    public bool AdmitOrQueue(OutgoingCall call)
     {
-        if (_waiting.Count == 0 && TryTake(call))
+        if (_waitQueue.Count == 0 && TryReserve(call))
             return true;
-        call.Place = _waiting.AddLast(call);
+        call.WaitQueueNode = _waitQueue.AddLast(call);
         return false;
     }
 
-    /// <summary>Returns a finished call's bytes to the in-flight budget.</summary>
-    public void Leave(OutgoingCall call) => _taken -= call.Cost;
+    public void Release(OutgoingCall call) => _bytesInFlight -= call.FlowControlBytes;
 
-    /// <summary>Removes a call from the wait queue.</summary>
-    /// <returns>False if the call was not in the queue.</returns>
-    public bool Withdraw(OutgoingCall call)
+    public bool TryRemove(OutgoingCall call)
     {
-        if (call.Place is null)
+        if (call.WaitQueueNode is null)
             return false;
-        _waiting.Remove(call.Place);
-        call.Place = null;
+        _waitQueue.Remove(call.WaitQueueNode);
+        call.WaitQueueNode = null;
         return true;
     }
 
     /// <summary>
     /// Admits and returns the first waiting call if it fits within the limit, otherwise null. Call repeatedly until it returns null.
     /// </summary>
-    public OutgoingCall? Next()
+    public OutgoingCall? AdmitNext()
     {
-        if (_waiting.First?.Value is not { } call || !TryTake(call))
+        if (_waitQueue.First?.Value is not { } call || !TryReserve(call))
             return null;
-        _waiting.RemoveFirst();
-        call.Place = null;
+        _waitQueue.RemoveFirst();
+        call.WaitQueueNode = null;
         return call;
     }
 
-    private bool TryTake(OutgoingCall call)
+    private bool TryReserve(OutgoingCall call)
     {
-        if (_taken > 0 && _taken + call.Cost > limit)
+        if (_bytesInFlight > 0 && _bytesInFlight + call.FlowControlBytes > maxBytesInFlight)
             return false;
-        _taken += call.Cost;
+        _bytesInFlight += call.FlowControlBytes;
         return true;
     }
 }

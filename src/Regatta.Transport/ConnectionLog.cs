@@ -4,81 +4,81 @@ namespace Regatta.Transport;
 
 /// <summary>Logs when connections to other nodes open, close or fail. Thread-safe.</summary>
 /// <remarks>
-/// Dialling is retried forever, so a failure is logged only when its reason changes. Failures are also limited to <c>LinesPerMinute</c>, so
-/// that unknown clients cannot flood the log.
+/// Dialling is retried forever, so a failure is logged only when its reason changes. Failures are also limited to <c>MaxLinesPerMinute</c>,
+/// so that unknown clients cannot flood the log.
 /// </remarks>
 internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 {
     /// <summary>The rate limit for failure log lines. Each member has its own limit, and all unknown clients share one.</summary>
-    internal const int LinesPerMinute = 10;
+    internal const int MaxLinesPerMinute = 10;
 
     /// <summary>The placeholder node id that all unknown clients share, so that they cannot grow the dictionary without bound.</summary>
-    private const long Strangers = long.MinValue;
+    private const long UnknownClientId = long.MinValue;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<(long NodeId, bool IsDialled), LoggedReason> _logged = [];
+    private readonly Dictionary<(long NodeId, bool IsOutgoing), FailureLogState> _failures = [];
 
-    public void Up(long nodeId, string address)
+    public void RecordConnected(long nodeId, string address)
     {
         lock (_gate)
         {
-            Forget((nodeId, true));
-            Forget((nodeId, false));
+            ClearReason((nodeId, true));
+            ClearReason((nodeId, false));
         }
 
         LogUp(nodeId, address);
     }
 
-    public void Down(long nodeId, string reason) => LogDown(nodeId, reason);
+    public void RecordDisconnected(long nodeId, string reason) => LogDown(nodeId, reason);
 
     /// <summary>Logs a failed connection attempt, unless the reason is the same as last time or the rate limit is reached.</summary>
     /// <param name="nodeId">The member's node id, or null for an unknown client.</param>
-    /// <param name="isDialled">
+    /// <param name="isOutgoing">
     /// True for an outgoing connection. Each direction is tracked separately, because both can fail at once: a member can be unreachable
     /// while an impostor connects with its id.
     /// </param>
     /// <param name="reason">The failure as a phrase without a subject, such as "is refused: ...".</param>
-    public void NoConnection(long? nodeId, bool isDialled, string address, string reason)
+    public void RecordFailure(long? nodeId, bool isOutgoing, string address, string reason)
     {
-        int leftOut;
+        int suppressedCount;
         lock (_gate)
         {
-            (long, bool) key = (nodeId ?? Strangers, isDialled);
-            if (!_logged.TryGetValue(key, out LoggedReason? logged))
-                _logged.Add(key, logged = new LoggedReason());
-            if (logged.Reason == reason)
+            (long, bool) key = (nodeId ?? UnknownClientId, isOutgoing);
+            if (!_failures.TryGetValue(key, out FailureLogState? state))
+                _failures.Add(key, state = new FailureLogState());
+            if (state.Reason == reason)
                 return;
-            logged.Reason = reason;
-            if (!logged.MayLog(time))
+            state.Reason = reason;
+            if (!state.TryAcquireLogLine(time))
                 return;
-            leftOut = logged.TakeLeftOut();
+            suppressedCount = state.TakeSuppressedCount();
         }
 
         if (nodeId is { } member)
             LogNoConnection(member, address, reason);
         else
             LogStranger(address, reason);
-        if (leftOut > 0)
-            LogLeftOut(leftOut);
+        if (suppressedCount > 0)
+            LogLeftOut(suppressedCount);
     }
 
     /// <summary>
     /// Returns why a node is not connected, or null if that is unknown. The text is a phrase to append to the node's name, such as "is
     /// refused: ...".
     /// </summary>
-    public string? Reason(long nodeId)
+    public string? GetFailureReason(long nodeId)
     {
         lock (_gate)
-            return _logged.GetValueOrDefault((nodeId, true))?.Reason ?? _logged.GetValueOrDefault((nodeId, false))?.Reason;
+            return _failures.GetValueOrDefault((nodeId, true))?.Reason ?? _failures.GetValueOrDefault((nodeId, false))?.Reason;
     }
 
-    public void HandlerFailed(long nodeId, long group, PeerMethod method, Exception cause) =>
+    public void RecordHandlerFailure(long nodeId, long group, PeerMethod method, Exception cause) =>
         LogHandlerFailed(nodeId, method, group, cause);
 
-    private void Forget((long, bool) key)
+    private void ClearReason((long, bool) key)
     {
-        if (_logged.TryGetValue(key, out LoggedReason? logged))
-            logged.Reason = null;
+        if (_failures.TryGetValue(key, out FailureLogState? state))
+            state.Reason = null;
     }
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Connected to node {NodeId} ({Address})")]
@@ -100,29 +100,29 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
     private partial void LogHandlerFailed(long nodeId, PeerMethod method, long group, Exception cause);
 
     /// <summary>The last failure reason and the log rate limit of one node, or of all unknown clients together.</summary>
-    private sealed class LoggedReason
+    private sealed class FailureLogState
     {
-        private long? _minute;
-        private int _lines;
-        private int _leftOut;
+        private long? _windowStartedAt;
+        private int _lineCount;
+        private int _suppressedCount;
 
         /// <summary>The last failure reason. Null if the node has connected since that failure.</summary>
         public string? Reason { get; set; }
 
-        public bool MayLog(TimeProvider time)
+        public bool TryAcquireLogLine(TimeProvider time)
         {
-            if (_minute is not { } began || time.GetElapsedTime(began) >= TimeSpan.FromMinutes(1))
-                (_minute, _lines) = (time.GetTimestamp(), 0);
-            if (_lines++ < LinesPerMinute)
+            if (_windowStartedAt is not { } startedAt || time.GetElapsedTime(startedAt) >= TimeSpan.FromMinutes(1))
+                (_windowStartedAt, _lineCount) = (time.GetTimestamp(), 0);
+            if (_lineCount++ < MaxLinesPerMinute)
                 return true;
-            _leftOut++;
+            _suppressedCount++;
             return false;
         }
 
-        public int TakeLeftOut()
+        public int TakeSuppressedCount()
         {
-            int count = _leftOut;
-            _leftOut = 0;
+            int count = _suppressedCount;
+            _suppressedCount = 0;
             return count;
         }
     }

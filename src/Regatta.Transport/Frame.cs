@@ -37,12 +37,12 @@ internal enum FrameKind : byte
 /// </remarks>
 /// <param name="Length">Payload bytes in this frame.</param>
 /// <param name="Group">The id of the Raft group that the message belongs to.</param>
-/// <param name="Call">The call id, chosen by the caller; the reply repeats it.</param>
+/// <param name="CallId">The call id, chosen by the caller; the reply repeats it.</param>
 /// <param name="HasMore">More frames of the same message follow.</param>
-internal readonly record struct Frame(int Length, long Group, uint Call, FrameKind Kind, bool HasMore, PeerMethod Method)
+internal readonly record struct Frame(int Length, long Group, uint CallId, FrameKind Kind, bool HasMore, PeerMethod Method)
 {
     public const int HeaderBytes = 18;
-    private const byte MoreBit = 0x80;
+    private const byte HasMoreBit = 0x80;
 
     public static Frame Of(FrameKind kind, int length = 0) => new(length, 0, 0, kind, HasMore: false, 0);
 
@@ -69,8 +69,8 @@ internal readonly record struct Frame(int Length, long Group, uint Call, FrameKi
         Span<byte> header = output.GetSpan(HeaderBytes);
         BinaryPrimitives.WriteInt32LittleEndian(header, Length);
         BinaryPrimitives.WriteInt64LittleEndian(header[4..], Group);
-        BinaryPrimitives.WriteUInt32LittleEndian(header[12..], Call);
-        header[16] = (byte)((byte)Kind | (HasMore ? MoreBit : 0));
+        BinaryPrimitives.WriteUInt32LittleEndian(header[12..], CallId);
+        header[16] = (byte)((byte)Kind | (HasMore ? HasMoreBit : 0));
         header[17] = (byte)Method;
         output.Advance(HeaderBytes);
         output.Write(body);
@@ -79,7 +79,7 @@ internal readonly record struct Frame(int Length, long Group, uint Call, FrameKi
     private static Frame Decode(ReadOnlySpan<byte> header, int maxBytes)
     {
         uint length = BinaryPrimitives.ReadUInt32LittleEndian(header);
-        FrameKind kind = (FrameKind)(header[16] & ~MoreBit);
+        FrameKind kind = (FrameKind)(header[16] & ~HasMoreBit);
         if (kind is < FrameKind.Hello or > FrameKind.Closing)
             throw new MalformedFrameException("it sent a frame of an unknown kind");
         if (length > maxBytes)
@@ -89,7 +89,7 @@ internal readonly record struct Frame(int Length, long Group, uint Call, FrameKi
             BinaryPrimitives.ReadInt64LittleEndian(header[4..]),
             BinaryPrimitives.ReadUInt32LittleEndian(header[12..]),
             kind,
-            (header[16] & MoreBit) != 0,
+            (header[16] & HasMoreBit) != 0,
             (PeerMethod)header[17]);
     }
 }

@@ -9,10 +9,10 @@ namespace Regatta.Transport;
 
 /// <summary>The result of the handshake on a new connection between two nodes: who the peer is and, if the handshake failed, why.</summary>
 /// <param name="NodeId">The peer's node id, or the id that it claims; null if unknown.</param>
-/// <param name="Reason">
+/// <param name="FailureReason">
 /// Why the handshake failed, worded to follow the peer's name in a log line ("is refused: ..."); null if it succeeded.
 /// </param>
-internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
+internal sealed record HandshakeOutcome(long? NodeId, string? FailureReason);
 
 /// <summary>Authenticates a new connection between two nodes, using the site's shared secret, the <see cref="SiteKey"/>.</summary>
 /// <remarks>
@@ -22,17 +22,17 @@ internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
 internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IDuplexPipe pipe)
 {
     /// <summary>The maximum size of a handshake message, including one that carries a refusal reason.</summary>
-    private const int MaxBytes = 1024;
+    private const int MaxMessageBytes = 1024;
 
     /// <summary>The first byte of a TLS connection.</summary>
-    private const byte TlsHandshake = 0x16;
+    private const byte TlsHandshakeByte = 0x16;
 
     /// <summary>Performs the handshake on an outgoing connection.</summary>
-    /// <param name="expected">The id of the node that was dialled.</param>
-    public async Task<HandshakeOutcome> DialAsync(long expected, CancellationToken cancellationToken)
+    /// <param name="expectedId">The id of the node that was dialled.</param>
+    public async Task<HandshakeOutcome> DialAsync(long expectedId, CancellationToken cancellationToken)
     {
-        SiteKey? key = options.Key();
-        byte[] hello = Hello.Encode(options.SiteName, options.NodeId, expected, key, options.Engine);
+        SiteKey? key = options.GetKey();
+        byte[] hello = Hello.Encode(options.SiteName, options.NodeId, expectedId, key, options.RaftEngineName);
         Frame frame;
         byte[] body;
         try
@@ -43,19 +43,19 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         catch (IOException)
         {
             return new HandshakeOutcome(
-                expected,
+                expectedId,
                 "closed the connection during the handshake: it is stopping, or refuses this node, and then its log has the reason. "
                     + "Check that the build, site-name and raft.initial-members are the same on both nodes, "
                     + "and that both data directories belong to this site");
         }
 
         if (frame.Kind == FrameKind.Refused)
-            return new HandshakeOutcome(expected, "refuses this node: " + Encoding.UTF8.GetString(body));
-        if (Welcome.Fault(frame.Kind == FrameKind.Accepted ? body : [], hello, key) is { } fault)
-            return new HandshakeOutcome(expected, fault);
-        await WriteAsync(FrameKind.Accepted, key?.Prove(ProofPurpose.Presence, [.. hello, .. body]), cancellationToken)
+            return new HandshakeOutcome(expectedId, "refuses this node: " + Encoding.UTF8.GetString(body));
+        if (Welcome.Validate(frame.Kind == FrameKind.Accepted ? body : [], hello, key) is { } error)
+            return new HandshakeOutcome(expectedId, error);
+        await WriteAsync(FrameKind.Accepted, key?.ComputeProof(ProofPurpose.Confirmation, [.. hello, .. body]), cancellationToken)
             .ConfigureAwait(false);
-        return new HandshakeOutcome(expected, null);
+        return new HandshakeOutcome(expectedId, null);
     }
 
     /// <summary>Performs the handshake on an incoming connection.</summary>
@@ -63,86 +63,87 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
     /// <param name="certificate">
     /// The peer's certificate, already validated except for its host names. Null if the connection does not use TLS.
     /// </param>
-    public async Task<HandshakeOutcome> ListenAsync(
-        EndPoint? remote, X509Certificate2? certificate, UnprovenMembers unproven, CancellationToken cancellationToken)
+    public async Task<HandshakeOutcome> AcceptAsync(
+        EndPoint? remote, X509Certificate2? certificate, KeylessPeerCheck keylessCheck, CancellationToken cancellationToken)
     {
-        (Frame frame, byte[] said) = await ReadAsync(cancellationToken).ConfigureAwait(false);
-        if (frame.Kind != FrameKind.Hello && said is [TlsHandshake, ..])
+        (Frame frame, byte[] helloBytes) = await ReadAsync(cancellationToken).ConfigureAwait(false);
+        if (frame.Kind != FrameKind.Hello && helloBytes is [TlsHandshakeByte, ..])
             return new HandshakeOutcome(null, "is refused: It uses TLS, and this node does not: set tls.cert on all nodes of a site.");
-        (Hello? hello, string? fault) = Hello.Decode(frame is { Kind: FrameKind.Hello, HasMore: false } ? said : default);
+        (Hello? hello, string? error) = Hello.Decode(frame is { Kind: FrameKind.Hello, HasMore: false } ? helloBytes : default);
         if (hello is null)
-            return new HandshakeOutcome(null, "is refused: " + fault);
-        SiteKey? key = options.Key();
-        bool isProven = key is not null && Hello.IsProven(said, key);
-        fault = Objection(hello) ?? CertificateObjection(hello, certificate);
-        if (fault is null && !isProven)
+            return new HandshakeOutcome(null, "is refused: " + error);
+        SiteKey? key = options.GetKey();
+        bool isAuthenticated = key is not null && Hello.HasValidProof(helloBytes, key);
+        error = ValidateHello(hello) ?? ValidateCertificate(hello, certificate);
+        if (error is null && !isAuthenticated)
         {
-            fault = key is not null && hello.HasProof
+            error = key is not null && hello.HasProof
                 ? "It does not know the key of this site: its data directory belongs to another site. Give it an empty one, "
                     + "or start it with the members of its own site."
-                : await unproven.ObjectionAsync(hello.NodeId, remote, certificate is not null, cancellationToken).ConfigureAwait(false);
+                : await keylessCheck.GetRefusalReasonAsync(hello.NodeId, remote, certificate is not null, cancellationToken)
+                    .ConfigureAwait(false);
         }
 
-        if (fault is null && isProven && links.GetValueOrDefault(hello.NodeId)?.Current is { } connected)
-            fault = await connected.ObjectionAsync(remote, cancellationToken).ConfigureAwait(false);
-        if (fault is not null)
+        if (error is null && isAuthenticated && links.GetValueOrDefault(hello.NodeId)?.Current is { } connection)
+            error = await connection.GetRefusalReasonAsync(remote, cancellationToken).ConfigureAwait(false);
+        if (error is not null)
         {
-            if (isProven)
-                await RefuseAsync(fault, cancellationToken).ConfigureAwait(false);
-            return new HandshakeOutcome(hello.NodeId, "is refused: " + fault);
+            if (isAuthenticated)
+                await RefuseAsync(error, cancellationToken).ConfigureAwait(false);
+            return new HandshakeOutcome(hello.NodeId, "is refused: " + error);
         }
 
-        byte[] welcome = Welcome.Encode(said, key);
+        byte[] welcome = Welcome.Encode(helloBytes, key);
         await WriteAsync(FrameKind.Accepted, welcome, cancellationToken).ConfigureAwait(false);
-        (frame, byte[] end) = await ReadAsync(cancellationToken).ConfigureAwait(false);
+        (frame, byte[] proof) = await ReadAsync(cancellationToken).ConfigureAwait(false);
         if (frame.Kind != FrameKind.Accepted)
             return new HandshakeOutcome(hello.NodeId, "did not complete the handshake between nodes");
-        return isProven && !key!.IsProof(end, ProofPurpose.Presence, [.. said, .. welcome])
+        return isAuthenticated && !key!.VerifyProof(proof, ProofPurpose.Confirmation, [.. helloBytes, .. welcome])
             ? new HandshakeOutcome(
                 hello.NodeId, "is refused: It replays a recorded handshake, and does not know the key of this site.")
             : new HandshakeOutcome(hello.NodeId, null);
     }
 
-    private static byte[] Bounded(string text)
+    private static byte[] EncodeTruncated(string text)
     {
         byte[] bytes = Encoding.UTF8.GetBytes(text);
-        return bytes.Length <= MaxBytes ? bytes : bytes[..MaxBytes];
+        return bytes.Length <= MaxMessageBytes ? bytes : bytes[..MaxMessageBytes];
     }
 
     /// <summary>
     /// Returns an error message if the peer's configuration conflicts with this node's, otherwise null. The message is worded to make sense
     /// in either node's log.
     /// </summary>
-    private string? Objection(Hello peer)
+    private string? ValidateHello(Hello peer)
     {
-        if (peer.Site != options.SiteName)
+        if (peer.SiteName != options.SiteName)
         {
-            return $"Node {peer.NodeId} belongs to the site '{CertificateNames.Printable(peer.Site)}', and node {options.NodeId} to "
+            return $"Node {peer.NodeId} belongs to the site '{CertificateNames.Printable(peer.SiteName)}', and node {options.NodeId} to "
                 + $"'{options.SiteName}'. Set site-name to the same name on all nodes of a site.";
         }
 
-        if (peer.Engine != options.Engine)
+        if (peer.Engine != options.RaftEngineName)
         {
             return $"Node {peer.NodeId} has raft.engine '{CertificateNames.Printable(peer.Engine)}', "
-                + $"and node {options.NodeId} '{options.Engine}'. Set the same engine on all nodes of a site.";
+                + $"and node {options.NodeId} '{options.RaftEngineName}'. Set the same engine on all nodes of a site.";
         }
 
         if (peer.NodeId == options.NodeId || !options.Members.ContainsKey(peer.NodeId))
             return $"Node {peer.NodeId} is not a member of this site, according to node {options.NodeId}. "
                 + "A new site needs the same raft.initial-members on all nodes; nodes join a site with `regatta node add`.";
-        if (peer.Expected != options.NodeId)
-            return $"Node {peer.Expected} is expected here, but this is node {options.NodeId}. "
+        if (peer.ExpectedNodeId != options.NodeId)
+            return $"Node {peer.ExpectedNodeId} is expected here, but this is node {options.NodeId}. "
                 + "Check that raft.initial-members gives each node its own address.";
         return peer.NodeId > options.NodeId
             ? $"Node {peer.NodeId} must not dial node {options.NodeId}: the one with the lower id dials."
             : null;
     }
 
-    private string? CertificateObjection(Hello peer, X509Certificate2? certificate)
+    private string? ValidateCertificate(Hello peer, X509Certificate2? certificate)
     {
         if (certificate is null)
             return null;
-        string[] hosts = [.. options.AddressesOf(peer.NodeId).Select(PeerAddress.HostOf).Distinct()];
+        string[] hosts = [.. options.GetAddresses(peer.NodeId).Select(PeerAddress.GetHost).Distinct()];
         return hosts.Any(host => certificate.MatchesHostname(host, allowWildcards: true, allowCommonName: false))
             ? null
             : $"Its certificate is for {CertificateNames.Of(certificate)}, and not for {string.Join(" or ", hosts)}, "
@@ -156,7 +157,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
     {
         try
         {
-            await WriteAsync(FrameKind.Refused, Bounded(reason), cancellationToken).ConfigureAwait(false);
+            await WriteAsync(FrameKind.Refused, EncodeTruncated(reason), cancellationToken).ConfigureAwait(false);
             while (true)
             {
                 ReadResult result = await pipe.Input.ReadAsync(cancellationToken).ConfigureAwait(false);
@@ -183,22 +184,22 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         while (true)
         {
             ReadResult result = await pipe.Input.ReadAsync(cancellationToken).ConfigureAwait(false);
-            if (TryTake(result.Buffer, out Frame frame, out byte[] body))
+            if (TryReadFrame(result.Buffer, out Frame frame, out byte[] body))
                 return (frame, body);
             if (result.IsCompleted)
                 throw new EndOfStreamException("it closed the connection");
         }
     }
 
-    private bool TryTake(ReadOnlySequence<byte> buffer, out Frame frame, out byte[] body)
+    private bool TryReadFrame(ReadOnlySequence<byte> buffer, out Frame frame, out byte[] body)
     {
         ReadOnlySequence<byte> rest = buffer;
         try
         {
-            bool isWhole = Frame.TryRead(ref rest, MaxBytes, out frame, out ReadOnlySequence<byte> content);
-            body = isWhole ? content.ToArray() : [];
-            pipe.Input.AdvanceTo(rest.Start, isWhole ? rest.Start : rest.End);
-            return isWhole;
+            bool isComplete = Frame.TryRead(ref rest, MaxMessageBytes, out frame, out ReadOnlySequence<byte> content);
+            body = isComplete ? content.ToArray() : [];
+            pipe.Input.AdvanceTo(rest.Start, isComplete ? rest.Start : rest.End);
+            return isComplete;
         }
         catch (MalformedFrameException)
         {

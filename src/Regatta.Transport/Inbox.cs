@@ -8,28 +8,28 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestServer server, Action onPong) : IDisposable
 {
-    private readonly Dictionary<long, IncomingMessage> _parts = [];
+    private readonly Dictionary<long, IncomingMessage> _partialMessages = [];
 
     /// <summary>Handles one received frame.</summary>
     /// <exception cref="MalformedFrameException">The frame is invalid, so the connection must be closed.</exception>
-    public void Take(Frame frame, ReadOnlySequence<byte> body)
+    public void Receive(Frame frame, ReadOnlySequence<byte> body)
     {
         switch (frame.Kind)
         {
             case FrameKind.Ping:
-                outbox.KeepAlive(FrameKind.Pong);
+                outbox.SendKeepAlive(FrameKind.Pong);
                 break;
             case FrameKind.Pong:
                 onPong();
                 break;
             case FrameKind.Request or FrameKind.Reply or FrameKind.Failure or FrameKind.Message:
-                TakePiece(frame, body);
+                ReceiveFragment(frame, body);
                 break;
             case FrameKind.Closing:
                 outbox.RefuseCalls("the other node no longer trusts this node's CA");
                 break;
             case FrameKind.Abandoned:
-                Abandon(frame);
+                DiscardPartialRequest(frame);
                 break;
             default:
                 throw new MalformedFrameException($"it sent a frame of kind {frame.Kind} after the handshake");
@@ -38,23 +38,23 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
 
     public void Dispose()
     {
-        foreach (IncomingMessage part in _parts.Values)
-            part.Dispose();
-        _parts.Clear();
+        foreach (IncomingMessage message in _partialMessages.Values)
+            message.Dispose();
+        _partialMessages.Clear();
     }
 
-    private void TakePiece(Frame frame, ReadOnlySequence<byte> body)
+    private void ReceiveFragment(Frame frame, ReadOnlySequence<byte> body)
     {
-        bool hasBegun = _parts.TryGetValue(frame.Group, out IncomingMessage? part);
-        if (hasBegun && !part!.Continues(frame))
+        bool isContinuation = _partialMessages.TryGetValue(frame.Group, out IncomingMessage? message);
+        if (isContinuation && !message!.IsContinuedBy(frame))
             throw new MalformedFrameException($"it began a message of group {frame.Group} before the previous one was complete");
-        int length = (part?.Length ?? 0) + frame.Length;
+        int length = (message?.Length ?? 0) + frame.Length;
         if (length > options.MaxMessageBytes)
             throw new MalformedFrameException($"it sent a message of more than {options.MaxMessageBytes} bytes");
         if (frame is { HasMore: true, Length: 0 })
             throw new MalformedFrameException("it sent an empty piece of a message");
-        Check(frame, length);
-        if (!hasBegun && !frame.HasMore)
+        Validate(frame, length);
+        if (!isContinuation && !frame.HasMore)
         {
             if (frame.Kind == FrameKind.Message && body.IsSingleSegment)
                 server.Receive(frame.Method, body.First);
@@ -63,41 +63,41 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
             return;
         }
 
-        if (!hasBegun)
-            _parts.Add(frame.Group, part = new IncomingMessage(frame));
-        part!.Add(body);
+        if (!isContinuation)
+            _partialMessages.Add(frame.Group, message = new IncomingMessage(frame));
+        message!.Add(body);
         if (frame.HasMore)
             return;
-        _parts.Remove(frame.Group);
-        using (part)
-            Deliver(frame, part.Join());
+        _partialMessages.Remove(frame.Group);
+        using (message)
+            Deliver(frame, message.Assemble());
     }
 
-    private void Check(Frame frame, int length)
+    private void Validate(Frame frame, int length)
     {
         if (frame.Kind == FrameKind.Request)
-            server.Check(frame.Group, length);
-        else if (frame.Kind != FrameKind.Message && !outbox.Expects(frame.Group, frame.Call))
+            server.CheckPendingBytesLimit(frame.Group, length);
+        else if (frame.Kind != FrameKind.Message && !outbox.IsAwaitingReply(frame.Group, frame.CallId))
             throw new MalformedFrameException("it sent a reply without a request");
     }
 
     private void Deliver(Frame frame, byte[] message)
     {
         if (frame.Kind == FrameKind.Request)
-            server.Add(new IncomingRequest(frame.Group, frame.Call, frame.Method, message));
+            server.Add(new IncomingRequest(frame.Group, frame.CallId, frame.Method, message));
         else if (frame.Kind == FrameKind.Message)
             server.Receive(frame.Method, message);
         else
-            outbox.Complete(frame.Call, frame.Kind, message);
+            outbox.Complete(frame.CallId, frame.Kind, message);
     }
 
-    private void Abandon(Frame frame)
+    private void DiscardPartialRequest(Frame frame)
     {
-        if (!_parts.Remove(frame.Group, out IncomingMessage? part))
+        if (!_partialMessages.Remove(frame.Group, out IncomingMessage? message))
             throw new MalformedFrameException("it cancelled a request that it had not begun");
-        using (part)
+        using (message)
         {
-            if (!part.IsRequest(frame.Call))
+            if (!message.IsRequest(frame.CallId))
                 throw new MalformedFrameException("it cancelled a different request than the one it was sending");
         }
     }

@@ -5,42 +5,43 @@ namespace Regatta.Transport;
 /// <summary>
 /// Collects the frames of a message from another node until it is complete. Not thread-safe: used by the connection's read loop.
 /// </summary>
-internal sealed class IncomingMessage(Frame first) : IDisposable
+internal sealed class IncomingMessage(Frame firstFrame) : IDisposable
 {
-    private readonly List<(byte[] Buffer, int Length)> _pieces = [];
+    private readonly List<(byte[] Buffer, int Length)> _fragments = [];
 
     public int Length { get; private set; }
 
-    public bool Continues(Frame frame) => frame.Call == first.Call && frame.Kind == first.Kind && frame.Method == first.Method;
+    public bool IsContinuedBy(Frame frame) =>
+        frame.CallId == firstFrame.CallId && frame.Kind == firstFrame.Kind && frame.Method == firstFrame.Method;
 
-    public bool IsRequest(uint call) => first.Kind == FrameKind.Request && first.Call == call;
+    public bool IsRequest(uint callId) => firstFrame.Kind == FrameKind.Request && firstFrame.CallId == callId;
 
-    public void Add(ReadOnlySequence<byte> piece)
+    public void Add(ReadOnlySequence<byte> fragment)
     {
-        int length = (int)piece.Length;
+        int length = (int)fragment.Length;
         byte[] buffer = ArrayPool<byte>.Shared.Rent(length);
-        piece.CopyTo(buffer);
-        _pieces.Add((buffer, length));
+        fragment.CopyTo(buffer);
+        _fragments.Add((buffer, length));
         Length += length;
     }
 
-    public byte[] Join()
+    public byte[] Assemble()
     {
-        byte[] whole = GC.AllocateUninitializedArray<byte>(Length);
+        byte[] message = GC.AllocateUninitializedArray<byte>(Length);
         int position = 0;
-        foreach ((byte[] buffer, int length) in _pieces)
+        foreach ((byte[] buffer, int length) in _fragments)
         {
-            buffer.AsSpan(0, length).CopyTo(whole.AsSpan(position));
+            buffer.AsSpan(0, length).CopyTo(message.AsSpan(position));
             position += length;
         }
 
-        return whole;
+        return message;
     }
 
     public void Dispose()
     {
-        foreach ((byte[] buffer, _) in _pieces)
+        foreach ((byte[] buffer, _) in _fragments)
             ArrayPool<byte>.Shared.Return(buffer);
-        _pieces.Clear();
+        _fragments.Clear();
     }
 }

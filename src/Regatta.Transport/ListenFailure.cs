@@ -6,20 +6,16 @@ namespace Regatta.Transport;
 public static class ListenFailure
 {
     /// <summary>Whether an exception means that the operating system refused the address or port.</summary>
-    public static bool Is(Exception e) => e is IOException or SocketException;
+    public static bool IsListenError(Exception e) => e is IOException or SocketException;
 
-    /// <summary>Builds the error message for an address on which the server could not listen.</summary>
-    /// <param name="option">The name of the configuration option that sets the address, such as <c>raft.address</c>.</param>
-    /// <param name="address">The configured address.</param>
-    /// <param name="e">An exception for which <see cref="Is"/> returns true.</param>
     public static string Describe(string option, object address, Exception e)
     {
         ArgumentNullException.ThrowIfNull(e);
-        return $"{option}: cannot listen on {address}: {Reason(e)}";
+        return $"{option}: cannot listen on {address}: {GetReason(e)}";
     }
 
     // Use the innermost exception, because Kestrel wraps some socket errors up to twice.
-    private static string Reason(Exception e) => (e.GetBaseException() as SocketException)?.SocketErrorCode switch
+    private static string GetReason(Exception e) => (e.GetBaseException() as SocketException)?.SocketErrorCode switch
     {
         SocketError.AddressAlreadyInUse => "the port is in use; stop the process that listens there, or choose another port",
         SocketError.AddressNotAvailable => "this machine does not have that address; use one that it has, or 0.0.0.0 for all of them",

@@ -13,32 +13,32 @@ namespace Regatta.Transport;
 internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 {
     /// <summary>Once this many Raft groups have flow-control state, the state of idle groups is dropped.</summary>
-    private const int GroupsKept = 1024;
+    private const int MaxIdleGroups = 1024;
 
     private readonly Lock _gate = new();
-    private readonly RoundRobinQueue _queue = new(options.FrameBytes);
-    private readonly Dictionary<long, CallAdmission> _admissions = [];
-    private readonly Dictionary<uint, OutgoingCall> _calls = [];
-    private TaskCompletionSource<bool>? _sleeper;
-    private uint _lastId;
-    private string? _closed;
-    private string? _refusal;
+    private readonly RoundRobinQueue _sendQueue = new(options.MaxFrameBytes);
+    private readonly Dictionary<long, CallAdmission> _admissionByGroup = [];
+    private readonly Dictionary<uint, OutgoingCall> _pendingCalls = [];
+    private TaskCompletionSource<bool>? _writerSignal;
+    private uint _lastCallId;
+    private string? _closeReason;
+    private string? _refusalReason;
 
     /// <summary>The number of pending calls, including cancelled calls whose reply has not arrived yet.</summary>
-    public int CallsUnderWay
+    public int PendingCallCount
     {
         get
         {
             lock (_gate)
-                return _calls.Count;
+                return _pendingCalls.Count;
         }
     }
 
     /// <summary>Returns how many calls of a Raft group are waiting because the group has too many bytes in flight.</summary>
-    public int Waiting(long group)
+    public int GetThrottledCallCount(long group)
     {
         lock (_gate)
-            return _admissions.GetValueOrDefault(group)?.Waiting ?? 0;
+            return _admissionByGroup.GetValueOrDefault(group)?.WaitingCount ?? 0;
     }
 
     public Task<ReadOnlyMemory<byte>> CallAsync(
@@ -48,20 +48,20 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         if (cancellationToken.IsCancellationRequested)
             return Task.FromCanceled<ReadOnlyMemory<byte>>(cancellationToken);
         OutgoingCall call;
-        TaskCompletionSource<bool>? wake;
+        TaskCompletionSource<bool>? signal;
         lock (_gate)
         {
-            if ((_closed ?? _refusal) is { } reason)
+            if ((_closeReason ?? _refusalReason) is { } reason)
                 return Unavailable(nodeId, reason);
-            call = new OutgoingCall(this, UnusedId(), group, method, request);
-            _calls.Add(call.Id, call);
-            if (AdmissionOf(group).Enter(call))
-                _queue.Add(call.Message);
-            wake = TakeWake();
-            call.Watch(cancellationToken);
+            call = new OutgoingCall(this, NextCallId(), group, method, request);
+            _pendingCalls.Add(call.Id, call);
+            if (GetAdmission(group).AdmitOrQueue(call))
+                _sendQueue.Add(call.Message);
+            signal = TakeWriterSignal();
+            call.RegisterCancellation(cancellationToken);
         }
 
-        wake?.SetResult(false);
+        signal?.SetResult(false);
         return call.Task;
     }
 
@@ -78,22 +78,22 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// </summary>
     public void Cancel(OutgoingCall call, CancellationToken cancellationToken)
     {
-        TaskCompletionSource<bool>? wake = null;
+        TaskCompletionSource<bool>? signal = null;
         lock (_gate)
         {
-            if (!call.TrySettle())
+            if (!call.TryMarkCompleted())
                 return;
-            CallAdmission admission = AdmissionOf(call.Message.Group);
+            CallAdmission admission = GetAdmission(call.Message.Group);
             call.Message.Abandon();
-            if (admission.Withdraw(call))
+            if (admission.TryRemove(call))
             {
-                _calls.Remove(call.Id);
-                Admit(admission);
-                wake = TakeWake();
+                _pendingCalls.Remove(call.Id);
+                AdmitWaiting(admission);
+                signal = TakeWriterSignal();
             }
         }
 
-        wake?.SetResult(false);
+        signal?.SetResult(false);
         TransportMetrics.PeerCallsFailed.Add(1);
         call.TrySetCanceled(cancellationToken);
     }
@@ -109,60 +109,59 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     /// </summary>
     public void Reply(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body)
     {
-        TaskCompletionSource<bool>? wake;
+        TaskCompletionSource<bool>? signal;
         lock (_gate)
         {
-            if (_closed is not null)
+            if (_closeReason is not null)
                 return;
-            _queue.Add(new OutgoingMessage(kind, group, id, method, body, call: null));
-            wake = TakeWake();
+            _sendQueue.Add(new OutgoingMessage(kind, group, id, method, body, call: null));
+            signal = TakeWriterSignal();
         }
 
-        wake?.SetResult(kind == FrameKind.Message);
+        signal?.SetResult(kind == FrameKind.Message);
     }
 
-    /// <summary>Sends a ping or a pong.</summary>
-    public void KeepAlive(FrameKind kind)
+    public void SendKeepAlive(FrameKind kind)
     {
-        TaskCompletionSource<bool>? wake;
+        TaskCompletionSource<bool>? signal;
         lock (_gate)
         {
             if (kind == FrameKind.Ping)
-                _queue.AddPing();
+                _sendQueue.AddPing();
             else
-                _queue.AddPong();
-            wake = TakeWake();
+                _sendQueue.AddPong();
+            signal = TakeWriterSignal();
         }
 
-        wake?.SetResult(false);
+        signal?.SetResult(false);
     }
 
     /// <summary>
     /// Whether a request with this group and call id was sent and awaits its reply. Always true once the outbox is closed.
     /// </summary>
-    public bool Expects(long group, uint id)
+    public bool IsAwaitingReply(long group, uint id)
     {
         lock (_gate)
-            return _closed is not null || (_calls.TryGetValue(id, out OutgoingCall? call) && call.WasSent && call.Message.Group == group);
+            return _closeReason is not null
+                || (_pendingCalls.TryGetValue(id, out OutgoingCall? call) && call.WasSent && call.Message.Group == group);
     }
 
-    /// <summary>Completes a call once its whole reply has arrived.</summary>
     public void Complete(uint id, FrameKind kind, byte[] reply)
     {
         OutgoingCall? call;
-        bool isWanted;
-        TaskCompletionSource<bool>? wake;
+        bool shouldComplete;
+        TaskCompletionSource<bool>? signal;
         lock (_gate)
         {
-            if (!_calls.Remove(id, out call))
+            if (!_pendingCalls.Remove(id, out call))
                 return;
-            isWanted = call.TrySettle();
+            shouldComplete = call.TryMarkCompleted();
             Release(call);
-            wake = TakeWake();
+            signal = TakeWriterSignal();
         }
 
-        wake?.SetResult(false);
-        if (!isWanted)
+        signal?.SetResult(false);
+        if (!shouldComplete)
             return;
         if (kind == FrameKind.Reply)
             call.TrySetResult(reply);
@@ -182,19 +181,19 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         lock (_gate)
         {
             // Write nothing after Close: the calls have failed, so their callers might be reusing the request buffers.
-            while (_closed is null && bytes == 0)
+            while (_closeReason is null && bytes == 0)
             {
-                bytes = _queue.Write(output, out OutgoingMessage? ended);
-                if (ended?.Call is { } call)
-                    Written(call, isWhole: !call.IsSettled);
-                if (bytes == 0 && ended is null)
+                bytes = _sendQueue.Write(output, out OutgoingMessage? dequeued);
+                if (dequeued?.Call is { } call)
+                    OnWritten(call, isFullySent: !call.IsCompleted);
+                if (bytes == 0 && dequeued is null)
                     break;
             }
 
             if (bytes > 0)
                 return true;
-            _sleeper ??= new TaskCompletionSource<bool>();
-            ready = _sleeper.Task;
+            _writerSignal ??= new TaskCompletionSource<bool>();
+            ready = _writerSignal.Task;
             return false;
         }
     }
@@ -205,7 +204,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     public void RefuseCalls(string reason)
     {
         lock (_gate)
-            _refusal ??= reason;
+            _refusalReason ??= reason;
     }
 
     /// <summary>Refuses new calls and fails the pending ones.</summary>
@@ -214,11 +213,11 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         OutgoingCall[] calls;
         lock (_gate)
         {
-            if (_closed is not null)
+            if (_closeReason is not null)
                 return;
-            _closed = reason;
-            calls = [.. _calls.Values.Where(static call => call.TrySettle())];
-            _calls.Clear();
+            _closeReason = reason;
+            calls = [.. _pendingCalls.Values.Where(static call => call.TryMarkCompleted())];
+            _pendingCalls.Clear();
         }
 
         foreach (OutgoingCall call in calls)
@@ -232,60 +231,60 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>Marks a call as sent, or forgets it if it was cancelled before its last frame. Call with the lock held.</summary>
-    private void Written(OutgoingCall call, bool isWhole)
+    private void OnWritten(OutgoingCall call, bool isFullySent)
     {
-        call.WasSent = isWhole;
-        if (isWhole)
+        call.WasSent = isFullySent;
+        if (isFullySent)
             return;
-        _calls.Remove(call.Id);
+        _pendingCalls.Remove(call.Id);
         Release(call);
     }
 
     /// <summary>Frees a call's share of the in-flight limit and queues the waiting calls that now fit. Call with the lock held.</summary>
     private void Release(OutgoingCall call)
     {
-        CallAdmission admission = AdmissionOf(call.Message.Group);
-        admission.Leave(call);
-        Admit(admission);
+        CallAdmission admission = GetAdmission(call.Message.Group);
+        admission.Release(call);
+        AdmitWaiting(admission);
     }
 
     /// <summary>Queues the waiting calls that fit within the in-flight limit. Call with the lock held.</summary>
-    private void Admit(CallAdmission admission)
+    private void AdmitWaiting(CallAdmission admission)
     {
-        while (admission.Next() is { } call)
-            _queue.Add(call.Message);
+        while (admission.AdmitNext() is { } call)
+            _sendQueue.Add(call.Message);
     }
 
     /// <summary>Gets or creates a Raft group's flow-control state. Call with the lock held.</summary>
-    private CallAdmission AdmissionOf(long group)
+    private CallAdmission GetAdmission(long group)
     {
-        if (_admissions.TryGetValue(group, out CallAdmission? admission))
+        if (_admissionByGroup.TryGetValue(group, out CallAdmission? admission))
             return admission;
-        if (_admissions.Count >= GroupsKept)
+        if (_admissionByGroup.Count >= MaxIdleGroups)
         {
-            foreach (long idle in _admissions.Where(static known => known.Value.IsIdle).Select(static known => known.Key).ToArray())
-                _admissions.Remove(idle);
+            foreach (long idleGroup in _admissionByGroup.Where(static pair => pair.Value.IsIdle).Select(static pair => pair.Key).ToArray())
+                _admissionByGroup.Remove(idleGroup);
         }
 
-        _admissions.Add(group, admission = new CallAdmission(options.GroupBytesInFlight));
+        _admissionByGroup.Add(group, admission = new CallAdmission(options.MaxGroupBytesInFlight));
         return admission;
     }
 
     /// <summary>
     /// Returns the next call id, skipping any that are still in use after the counter wraps around. Call with the lock held.
     /// </summary>
-    private uint UnusedId()
+    private uint NextCallId()
     {
-        while (_calls.ContainsKey(++_lastId))
+        while (_pendingCalls.ContainsKey(++_lastCallId))
         {
         }
 
-        return _lastId;
+        return _lastCallId;
     }
 
     /// <summary>
     /// Returns the signal that wakes the write loop, or null if the loop is awake or has nothing to write. Call with the lock held, and
     /// complete the signal after releasing the lock.
     /// </summary>
-    private TaskCompletionSource<bool>? TakeWake() => _queue.IsEmpty ? null : Interlocked.Exchange(ref _sleeper, null);
+    private TaskCompletionSource<bool>? TakeWriterSignal() => _sendQueue.IsEmpty ? null : Interlocked.Exchange(ref _writerSignal, null);
 }

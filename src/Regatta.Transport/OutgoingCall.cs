@@ -14,27 +14,27 @@ internal sealed class OutgoingCall : TaskCompletionSource<ReadOnlyMemory<byte>>
     {
         _outbox = outbox;
         Id = id;
-        Cost = PeerNetworkOptions.CostOf(request.Length);
+        FlowControlBytes = PeerNetworkOptions.GetFlowControlBytes(request.Length);
         Message = new OutgoingMessage(FrameKind.Request, group, id, method, request, this);
     }
 
     public uint Id { get; }
 
     /// <summary>The bytes that this call counts against its Raft group's in-flight limit.</summary>
-    public long Cost { get; }
+    public long FlowControlBytes { get; }
 
     public OutgoingMessage Message { get; }
 
     /// <summary>This call's node in the flow-control wait queue. Null if the call is not waiting.</summary>
-    public LinkedListNode<OutgoingCall>? Place { get; set; }
+    public LinkedListNode<OutgoingCall>? WaitQueueNode { get; set; }
 
     /// <summary>Whether the whole request was handed to the connection, so that the peer might have executed it.</summary>
     public bool WasSent { get; set; }
 
     /// <summary>Whether the call's outcome (reply, failure or cancellation) is decided, even if its task has not completed yet.</summary>
-    public bool IsSettled { get; private set; }
+    public bool IsCompleted { get; private set; }
 
-    public void Watch(CancellationToken cancellationToken)
+    public void RegisterCancellation(CancellationToken cancellationToken)
     {
         if (cancellationToken.CanBeCanceled)
             _cancellation = cancellationToken.UnsafeRegister(static (call, token) => ((OutgoingCall)call!).Cancel(token), this);
@@ -44,11 +44,11 @@ internal sealed class OutgoingCall : TaskCompletionSource<ReadOnlyMemory<byte>>
     /// Claims the right to complete this call. Only the first caller gets true, and must complete the task after releasing the outbox's
     /// lock.
     /// </summary>
-    public bool TrySettle()
+    public bool TryMarkCompleted()
     {
-        if (IsSettled)
+        if (IsCompleted)
             return false;
-        IsSettled = true;
+        IsCompleted = true;
         _cancellation.Unregister();
         return true;
     }

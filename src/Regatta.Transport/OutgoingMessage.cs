@@ -7,7 +7,7 @@ namespace Regatta.Transport;
 internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body, OutgoingCall? call)
 {
     private ReadOnlyMemory<byte> _body = body;
-    private int _written;
+    private int _writtenBytes;
     private bool _isAbandoned;
 
     public long Group => group;
@@ -19,19 +19,19 @@ internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerM
     /// before its first frame, nothing is sent.
     /// </summary>
     /// <returns>Whether there is a frame to write.</returns>
-    public bool TryNext(int frameBytes, out Frame frame, out ReadOnlyMemory<byte> piece)
+    public bool TryGetNextFrame(int maxFrameBytes, out Frame frame, out ReadOnlyMemory<byte> fragment)
     {
         if (_isAbandoned)
         {
-            piece = default;
+            fragment = default;
             frame = new Frame(0, group, id, FrameKind.Abandoned, HasMore: false, method);
-            return _written > 0;
+            return _writtenBytes > 0;
         }
 
-        int length = Math.Min(frameBytes, _body.Length - _written);
-        piece = _body.Slice(_written, length);
-        _written += length;
-        frame = new Frame(length, group, id, kind, _written < _body.Length, method);
+        int length = Math.Min(maxFrameBytes, _body.Length - _writtenBytes);
+        fragment = _body.Slice(_writtenBytes, length);
+        _writtenBytes += length;
+        frame = new Frame(length, group, id, kind, _writtenBytes < _body.Length, method);
         return true;
     }
 

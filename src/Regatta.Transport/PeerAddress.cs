@@ -7,7 +7,7 @@ namespace Regatta.Transport;
 internal static class PeerAddress
 {
     /// <exception cref="ArgumentException">The text is not a valid address.</exception>
-    public static EndPoint ToDial(string address)
+    public static EndPoint ParseForDial(string address)
     {
         (string host, int port) = Split(address);
         return IPAddress.TryParse(host, out IPAddress? ip) ? new IPEndPoint(ip, port) : new DnsEndPoint(host, port);
@@ -15,7 +15,7 @@ internal static class PeerAddress
 
     /// <summary>Parses an address to listen on.</summary>
     /// <exception cref="ArgumentException">The address is malformed, or its host is neither an IP address nor localhost.</exception>
-    public static IPEndPoint ToListen(string address)
+    public static IPEndPoint ParseForListen(string address)
     {
         (string host, int port) = Split(address);
         if (host == "localhost")
@@ -26,7 +26,7 @@ internal static class PeerAddress
     }
 
     /// <summary>The host part of an address, without the port or IPv6 brackets.</summary>
-    public static string HostOf(string address) => Split(address).Host;
+    public static string GetHost(string address) => Split(address).Host;
 
     private static (string Host, int Port) Split(string address)
     {

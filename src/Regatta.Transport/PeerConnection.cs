@@ -10,54 +10,55 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class PeerConnection : IDisposable
 {
-    private const int UnflushedBytes = 256 << 10;
+    private const int MaxUnflushedBytes = 256 << 10;
 
     // How long pending calls get to finish once the peer's certificate is no longer trusted. New calls, including Raft heartbeats, are
     // refused during this time, so it must be shorter than an election timeout.
-    private static readonly TimeSpan DrainTime = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan UntrustedDrainTimeout = TimeSpan.FromMilliseconds(500);
 
     private readonly PeerSocket _socket;
     private readonly PeerNetworkOptions _options;
     private readonly TimeProvider _time;
     private readonly Outbox _outbox;
     private readonly Inbox _inbox;
-    private readonly CloneCheck _clones;
-    private readonly PeriodicTimer _listening;
-    private readonly CancellationTokenSource _down = new();
+    private readonly DuplicateNodeDetector _cloneCheck;
+    private readonly PeriodicTimer _keepAliveTimer;
+    private readonly CancellationTokenSource _closing = new();
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private string? _reason;
-    private long _heard;
+    private string? _closeReason;
+    private long _lastReceivedAt;
 
     public PeerConnection(
-        PeerSocket socket, long peer, PeerNetworkOptions options, IPeerHandler handler, IncomingCallCount served,
-        ConnectionLog journal, TimeProvider time)
+        PeerSocket socket, long peerId, PeerNetworkOptions options, IPeerHandler handler, ActiveCallTracker incomingCalls,
+        ConnectionLog log, TimeProvider time)
     {
         (_socket, _options, _time) = (socket, options, time);
-        _heard = time.GetTimestamp();
-        _listening = new PeriodicTimer(options.PingAfter, time);
-        _outbox = new Outbox(peer, options);
-        _clones = new CloneCheck(peer, socket.RemoteEndPoint, _outbox, _closed.Task, time);
-        RequestServer server = new(peer, options, handler, _outbox, served, journal, _down.Token);
-        _inbox = new Inbox(options, _outbox, server, _clones.OnPong);
+        _lastReceivedAt = time.GetTimestamp();
+        _keepAliveTimer = new PeriodicTimer(options.PingInterval, time);
+        _outbox = new Outbox(peerId, options);
+        _cloneCheck = new DuplicateNodeDetector(peerId, socket.RemoteEndPoint, _outbox, _closed.Task, time);
+        RequestServer server = new(peerId, options, handler, _outbox, incomingCalls, log, _closing.Token);
+        _inbox = new Inbox(options, _outbox, server, _cloneCheck.OnPong);
     }
 
     public Outbox Outbox => _outbox;
 
-    /// <summary>Time since the last received bytes.</summary>
-    public TimeSpan TimeSinceLastMessage => _time.GetElapsedTime(Volatile.Read(ref _heard));
+    public TimeSpan TimeSinceLastMessage => _time.GetElapsedTime(Volatile.Read(ref _lastReceivedAt));
 
-    /// <inheritdoc cref="CloneCheck.Finding"/>
-    public string? CloneFinding => _clones.Finding;
+    /// <inheritdoc cref="DuplicateNodeDetector.Warning"/>
+    public string? CloneWarning => _cloneCheck.Warning;
 
-    /// <inheritdoc cref="CloneCheck.ObjectionAsync"/>
+    /// <inheritdoc cref="DuplicateNodeDetector.GetRefusalReasonAsync"/>
     /// <remarks>A working connection is silent for at most two ping intervals, so after three it needs no check.</remarks>
-    public Task<string?> ObjectionAsync(EndPoint? dialler, CancellationToken cancellationToken) =>
-        TimeSinceLastMessage < 3 * _options.PingAfter ? _clones.ObjectionAsync(dialler, cancellationToken) : Task.FromResult<string?>(null);
+    public Task<string?> GetRefusalReasonAsync(EndPoint? dialler, CancellationToken cancellationToken) =>
+        TimeSinceLastMessage < 3 * _options.PingInterval
+            ? _cloneCheck.GetRefusalReasonAsync(dialler, cancellationToken)
+            : Task.FromResult<string?>(null);
 
     /// <summary>Fails all RPCs in flight and signals <see cref="RunAsync"/> to close the socket. Closing again has no effect.</summary>
     public void Close(string reason)
     {
-        if (Interlocked.CompareExchange(ref _reason, reason, null) is not null)
+        if (Interlocked.CompareExchange(ref _closeReason, reason, null) is not null)
             return;
         _outbox.Close(reason);
         _closed.TrySetResult();
@@ -66,31 +67,31 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>
     /// Runs the connection until it is closed and its loops have ended. Handlers of incoming requests are then cancelled, but not awaited.
     /// </summary>
-    /// <param name="untrusted">
+    /// <param name="trustLost">
     /// Completes when the peer's certificate is no longer trusted. Null if the connection has no TLS.
     /// </param>
     /// <returns>The reason why the connection ended.</returns>
-    public async Task<string> RunAsync(Task? untrusted, CancellationToken stopping)
+    public async Task<string> RunAsync(Task? trustLost, CancellationToken stopping)
     {
-        await using CancellationTokenRegistration stop = stopping.UnsafeRegister(_ => Close("this node is stopping"), null);
-        Task work = Task.WhenAll(WatchAsync(WriteAsync), WatchAsync(ReadAsync), WatchAsync(KeepAliveAsync),
-            untrusted is null ? Task.CompletedTask : WatchAsync(() => DrainAsync(untrusted)));
+        await using CancellationTokenRegistration registration = stopping.UnsafeRegister(_ => Close("this node is stopping"), null);
+        Task loops = Task.WhenAll(RunLoopAsync(WriteLoopAsync), RunLoopAsync(ReadLoopAsync), RunLoopAsync(KeepAliveLoopAsync),
+            trustLost is null ? Task.CompletedTask : RunLoopAsync(() => DrainAsync(trustLost)));
         await _closed.Task.ConfigureAwait(false);
-        await _down.CancelAsync().ConfigureAwait(false);
+        await _closing.CancelAsync().ConfigureAwait(false);
         _socket.Dispose();
-        await work.ConfigureAwait(false);
-        return _reason!;
+        await loops.ConfigureAwait(false);
+        return _closeReason!;
     }
 
     public void Dispose()
     {
         _inbox.Dispose();
-        _listening.Dispose();
-        _down.Dispose();
+        _keepAliveTimer.Dispose();
+        _closing.Dispose();
     }
 
     /// <summary>Runs one of the connection's loops, and closes the connection when that loop ends for any reason.</summary>
-    private async Task WatchAsync(Func<Task<string>> loop)
+    private async Task RunLoopAsync(Func<Task<string>> loop)
     {
         try
         {
@@ -100,7 +101,7 @@ internal sealed class PeerConnection : IDisposable
             // must not tear down the connection.
             Close(await running.ConfigureAwait(ConfigureAwaitOptions.ForceYielding));
         }
-        catch (OperationCanceledException) when (_down.IsCancellationRequested)
+        catch (OperationCanceledException) when (_closing.IsCancellationRequested)
         {
             // The loop was cancelled because the connection is already closed.
         }
@@ -114,13 +115,13 @@ internal sealed class PeerConnection : IDisposable
     /// The write loop. It runs on the thread pool, except that when <see cref="Outbox.Post"/> wakes it, the first flush runs on the posting
     /// thread.
     /// </summary>
-    private async Task<string> WriteAsync()
+    private async Task<string> WriteLoopAsync()
     {
         PipeWriter output = _socket.Output;
         while (true)
         {
             Task<bool>? ready = null;
-            while (output.UnflushedBytes <= UnflushedBytes && _outbox.TryWrite(output, out int bytes, out ready))
+            while (output.UnflushedBytes <= MaxUnflushedBytes && _outbox.TryWrite(output, out int bytes, out ready))
             {
                 TransportMetrics.PeerFrames.Add(1);
                 TransportMetrics.PeerBytes.Add(bytes);
@@ -132,25 +133,25 @@ internal sealed class PeerConnection : IDisposable
                 await output.FlushAsync().ConfigureAwait(false);
             }
 
-            if (ready is not { IsCompleted: false } || !await ready.WaitAsync(_down.Token).ConfigureAwait(false))
+            if (ready is not { IsCompleted: false } || !await ready.WaitAsync(_closing.Token).ConfigureAwait(false))
                 await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         }
     }
 
-    private async Task<string> ReadAsync()
+    private async Task<string> ReadLoopAsync()
     {
         PipeReader input = _socket.Input;
         while (true)
         {
             ReadResult result = await input.ReadAsync().ConfigureAwait(false);
-            Volatile.Write(ref _heard, _time.GetTimestamp());
+            Volatile.Write(ref _lastReceivedAt, _time.GetTimestamp());
             ReadOnlySequence<byte> buffer = result.Buffer;
-            while (Frame.TryRead(ref buffer, _options.FrameBytes, out Frame frame, out ReadOnlySequence<byte> body))
-                _inbox.Take(frame, body);
-            bool isCut = !buffer.IsEmpty;
+            while (Frame.TryRead(ref buffer, _options.MaxFrameBytes, out Frame frame, out ReadOnlySequence<byte> body))
+                _inbox.Receive(frame, body);
+            bool isTruncated = !buffer.IsEmpty;
             input.AdvanceTo(buffer.Start, buffer.End);
             if (result.IsCompleted)
-                return isCut ? "the connection ended in the middle of a frame" : "the other side closed the connection";
+                return isTruncated ? "the connection ended in the middle of a frame" : "the other side closed the connection";
         }
     }
 
@@ -158,26 +159,26 @@ internal sealed class PeerConnection : IDisposable
     /// Ends the connection once the peer is no longer trusted. Pending calls in both directions first get time to finish, so that
     /// replacing a CA does not leave writes with an unknown outcome.
     /// </summary>
-    private async Task<string> DrainAsync(Task untrusted)
+    private async Task<string> DrainAsync(Task trustLost)
     {
         const string Reason = "its certificate was revoked, or its CA is no longer trusted";
-        await untrusted.WaitAsync(_down.Token).ConfigureAwait(false);
+        await trustLost.WaitAsync(_closing.Token).ConfigureAwait(false);
         _outbox.RefuseCalls(Reason);
         _outbox.Reply(FrameKind.Closing, group: 0, id: 0, method: 0, body: default);
-        await Task.Delay(DrainTime, _time, _down.Token).ConfigureAwait(false);
+        await Task.Delay(UntrustedDrainTimeout, _time, _closing.Token).ConfigureAwait(false);
         return Reason;
     }
 
-    private async Task<string> KeepAliveAsync()
+    private async Task<string> KeepAliveLoopAsync()
     {
         while (true)
         {
-            await _listening.WaitForNextTickAsync(_down.Token).ConfigureAwait(false);
-            TimeSpan silence = TimeSinceLastMessage;
-            if (silence >= _options.PeerTimeout)
-                return $"no message for {silence.TotalSeconds:0.#} s";
-            if (silence >= _options.PingAfter)
-                _outbox.KeepAlive(FrameKind.Ping);
+            await _keepAliveTimer.WaitForNextTickAsync(_closing.Token).ConfigureAwait(false);
+            TimeSpan idleTime = TimeSinceLastMessage;
+            if (idleTime >= _options.PeerSilenceTimeout)
+                return $"no message for {idleTime.TotalSeconds:0.#} s";
+            if (idleTime >= _options.PingInterval)
+                _outbox.SendKeepAlive(FrameKind.Ping);
         }
     }
 }

@@ -7,23 +7,23 @@ namespace Regatta.Transport;
 /// <summary>
 /// Connects to one other node, and reconnects with backoff until the network is closed. Of two nodes, the one with the lower id dials.
 /// </summary>
-internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSessions sessions, ConnectionLog journal, TimeProvider time)
+internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSessionRunner sessions, ConnectionLog log, TimeProvider time)
 {
     private readonly Dialer _dialer = new(options.HandshakeTimeout, time) { Mtu = new() };
 
     public async Task RunAsync(CancellationToken stopping)
     {
-        Backoff backoff = new(options.FirstBackoff, options.MaxBackoff, Random.Shared);
+        Backoff backoff = new(options.InitialBackoff, options.MaxBackoff, Random.Shared);
         try
         {
             while (!stopping.IsCancellationRequested)
             {
-                long started = time.GetTimestamp();
-                bool wasUp = false;
-                foreach (string address in options.AddressesOf(nodeId))
-                    wasUp = wasUp || await TryOnceAsync(address, stopping).ConfigureAwait(false);
+                long startedAt = time.GetTimestamp();
+                bool wasConnected = false;
+                foreach (string address in options.GetAddresses(nodeId))
+                    wasConnected = wasConnected || await DialAndServeAsync(address, stopping).ConfigureAwait(false);
                 // Reset the backoff only if the connection stayed up for a while. One that breaks at once counts as a failed attempt.
-                if (wasUp && time.GetElapsedTime(started) >= options.MaxBackoff)
+                if (wasConnected && time.GetElapsedTime(startedAt) >= options.MaxBackoff)
                     backoff.Reset();
                 await Task.Delay(backoff.Next(), time, stopping).ConfigureAwait(false);
             }
@@ -34,20 +34,20 @@ internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSe
         }
     }
 
-    private async Task<bool> TryOnceAsync(string target, CancellationToken stopping)
+    private async Task<bool> DialAndServeAsync(string target, CancellationToken stopping)
     {
         string address = "its address";
         try
         {
-            EndPoint endPoint = options.DialAddress(nodeId, target);
+            EndPoint endPoint = options.GetDialEndPoint(nodeId, target);
             address = endPoint.ToString()!;
             using PeerSocket socket = new(await ConnectAsync(endPoint, stopping).ConfigureAwait(false));
-            return await sessions.RunAsync(socket, nodeId, PeerAddress.HostOf(target), stopping).ConfigureAwait(false);
+            return await sessions.RunAsync(socket, nodeId, PeerAddress.GetHost(target), stopping).ConfigureAwait(false);
         }
         catch (Exception e) when (!stopping.IsCancellationRequested)
         {
             // Catch every failure: the dial loop must continue, or the peer would stay disconnected for good.
-            journal.NoConnection(nodeId, isDialled: true, address, "cannot be reached: " + e.Message);
+            log.RecordFailure(nodeId, isOutgoing: true, address, "cannot be reached: " + e.Message);
             return false;
         }
     }

@@ -3,8 +3,8 @@ namespace Regatta.Transport;
 /// <summary>
 /// The handle for calls to one other node of the site. It outlives reconnects and uses the current connection, if there is one.
 /// </summary>
-/// <param name="changed">Called after a connection was opened or closed, on any thread and without locks.</param>
-internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
+/// <param name="onChanged">Called after a connection was opened or closed, on any thread and without locks.</param>
+internal sealed class PeerLink(long nodeId, Action<PeerLink> onChanged) : IPeer
 {
     private readonly Lock _gate = new();
     private PeerConnection? _connection;
@@ -29,7 +29,7 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
 
     /// <summary>
     /// Switches to a new connection and closes the previous one. The handshake has already refused the new one if the previous one still
-    /// answered (see <see cref="CloneCheck"/>).
+    /// answered (see <see cref="DuplicateNodeDetector"/>).
     /// </summary>
     public void Attach(PeerConnection connection)
     {
@@ -37,7 +37,7 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
         lock (_gate)
             old = Interlocked.Exchange(ref _connection, connection);
         old?.Close("replaced by a newer connection with the same node");
-        changed(this);
+        onChanged(this);
     }
 
     public void Close(string reason) => Volatile.Read(ref _connection)?.Close(reason);
@@ -51,6 +51,6 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
             _connection = null;
         }
 
-        changed(this);
+        onChanged(this);
     }
 }

@@ -6,7 +6,7 @@ namespace Regatta.Transport;
 
 /// <summary>Accepts TCP connections from the other nodes of the site.</summary>
 /// <param name="serve">Serves a connection until it ends.</param>
-internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> serve, ConnectionLog journal, TimeProvider time)
+internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> serve, ConnectionLog log, TimeProvider time)
 {
     /// <summary>
     /// The maximum number of open incoming connections, which is far more than a site needs. Stalled handshakes time out, so they do not
@@ -48,12 +48,12 @@ internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> se
         {
             try
             {
-                Socket accepted = await listener.AcceptAsync(stopping).ConfigureAwait(false);
+                Socket client = await listener.AcceptAsync(stopping).ConfigureAwait(false);
                 connections.RemoveAll(static connection => connection.IsCompleted);
                 if (connections.Count < MaxConnections)
-                    connections.Add(Task.Run(() => ServeAsync(accepted), CancellationToken.None));
+                    connections.Add(Task.Run(() => ServeAsync(client), CancellationToken.None));
                 else
-                    accepted.Dispose();
+                    client.Dispose();
             }
             catch (Exception e) when (e is SocketException or OperationCanceledException)
             {
@@ -66,17 +66,17 @@ internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> se
         await Task.WhenAll(connections).ConfigureAwait(false);
     }
 
-    private async Task ServeAsync(Socket accepted)
+    private async Task ServeAsync(Socket client)
     {
         try
         {
-            using PeerSocket socket = new(accepted);
+            using PeerSocket socket = new(client);
             await serve(socket).ConfigureAwait(false);
         }
         catch (Exception e)
         {
-            accepted.Dispose();
-            journal.NoConnection(null, isDialled: false, "an unknown address", "could not be served: " + e.Message);
+            client.Dispose();
+            log.RecordFailure(null, isOutgoing: false, "an unknown address", "could not be served: " + e.Message);
         }
     }
 }

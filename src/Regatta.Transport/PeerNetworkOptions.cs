@@ -15,7 +15,7 @@ internal sealed record PeerNetworkOptions
     /// The HOST:PORT of each node according to this node's configuration. If the site's current membership (<see cref="Members"/>) lists a
     /// different address for a node, both are tried, because either could be out of date.
     /// </summary>
-    public IReadOnlyDictionary<long, string> Configured { get; init; } = new Dictionary<long, string>();
+    public IReadOnlyDictionary<long, string> ConfiguredAddresses { get; init; } = new Dictionary<long, string>();
 
     /// <summary>The HOST:PORT to listen on. The host must be an IP address or localhost. Port 0 lets the operating system choose.</summary>
     public required string ListenAddress { get; init; }
@@ -25,12 +25,12 @@ internal sealed record PeerNetworkOptions
     /// <summary>
     /// The name of the Raft implementation. Peers that use a different one are refused, because their messages are incompatible.
     /// </summary>
-    public string Engine { get; init; } = "";
+    public string RaftEngineName { get; init; } = "";
 
     /// <summary>
     /// Returns the site's shared secret, or null if this node has not joined a site yet. Called for each handshake, on any thread.
     /// </summary>
-    public required Func<SiteKey?> Key { get; init; }
+    public required Func<SiteKey?> GetKey { get; init; }
 
     /// <summary>This node's certificate, and the CA with which to verify its peers. If null, connections are not encrypted.</summary>
     public CertificateStore? Certificates { get; init; }
@@ -39,7 +39,7 @@ internal sealed record PeerNetworkOptions
     /// Overrides a member's address before each dial, for tests whose nodes listen on ephemeral ports. If null, <see cref="Members"/> is
     /// used.
     /// </summary>
-    public Func<long, EndPoint>? AddressOf { get; init; }
+    public Func<long, EndPoint>? AddressOverride { get; init; }
 
     /// <summary>
     /// The maximum size of a request or reply. It exceeds the largest write that any configuration allows, because a Raft entry too large
@@ -51,15 +51,15 @@ internal sealed record PeerNetworkOptions
     /// The maximum size of a frame. Larger messages are split, so that Raft groups can take turns on the connection. Must be the same on
     /// all nodes.
     /// </summary>
-    public int FrameBytes { get; init; } = 64 << 10;
+    public int MaxFrameBytes { get; init; } = 64 << 10;
 
     /// <summary>
     /// The maximum total size of the queued and unanswered requests, per Raft group and peer. Further calls wait. A request that is larger
     /// than this limit is sent on its own.
     /// </summary>
-    public int GroupBytesInFlight { get; init; } = 8 << 20;
+    public int MaxGroupBytesInFlight { get; init; } = 8 << 20;
 
-    public TimeSpan FirstBackoff { get; init; } = TimeSpan.FromMilliseconds(100);
+    public TimeSpan InitialBackoff { get; init; } = TimeSpan.FromMilliseconds(100);
 
     public TimeSpan MaxBackoff { get; init; } = TimeSpan.FromSeconds(1);
 
@@ -72,27 +72,30 @@ internal sealed record PeerNetworkOptions
     public int MaxPendingHandshakes { get; init; } = 64;
 
     /// <summary>Idle time after which a ping is sent.</summary>
-    public TimeSpan PingAfter { get; init; } = TimeSpan.FromSeconds(1);
+    public TimeSpan PingInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>Time without any message after which the connection is closed.</summary>
-    public TimeSpan PeerTimeout { get; init; } = TimeSpan.FromSeconds(5);
+    public TimeSpan PeerSilenceTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// The bytes that a request counts against <see cref="GroupBytesInFlight"/>. Includes a fixed overhead, because even an empty request
-    /// uses memory.
+    /// The bytes that a request counts against <see cref="MaxGroupBytesInFlight"/>. Includes a fixed overhead, because even an empty
+    /// request uses memory.
     /// </summary>
-    public static long CostOf(int requestBytes) => requestBytes + 512L;
+    public static long GetFlowControlBytes(int requestBytes) => requestBytes + 512L;
 
     /// <summary>
     /// The addresses to try for a node: the one in the member list, then the configured one if it differs. Empty if the node is not a
     /// member.
     /// </summary>
-    public string[] AddressesOf(long nodeId) =>
-        !Members.TryGetValue(nodeId, out string? known) ? []
-        : Configured.TryGetValue(nodeId, out string? configured) && configured != known ? [known, configured]
-        : [known];
+    public string[] GetAddresses(long nodeId) =>
+        !Members.TryGetValue(nodeId, out string? address) ? []
+        : ConfiguredAddresses.TryGetValue(nodeId, out string? configured) && configured != address ? [address, configured]
+        : [address];
 
-    /// <summary>Returns the endpoint to dial for a node: the parsed address, unless a test overrides it with <c>AddressOf</c>.</summary>
-    /// <param name="address">One of the addresses that <see cref="AddressesOf"/> returns for the node.</param>
-    public EndPoint DialAddress(long nodeId, string address) => AddressOf is null ? PeerAddress.ToDial(address) : AddressOf(nodeId);
+    /// <summary>
+    /// Returns the endpoint to dial for a node: the parsed address, unless a test overrides it with <c>AddressOverride</c>.
+    /// </summary>
+    /// <param name="address">One of the addresses that <see cref="GetAddresses"/> returns for the node.</param>
+    public EndPoint GetDialEndPoint(long nodeId, string address) =>
+        AddressOverride is null ? PeerAddress.ParseForDial(address) : AddressOverride(nodeId);
 }

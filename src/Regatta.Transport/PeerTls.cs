@@ -14,45 +14,47 @@ internal sealed class PeerTls : IAsyncDisposable
 {
     private readonly SslStream _stream;
 
-    private PeerTls(SslStream stream, Task untrusted) => (_stream, Untrusted) = (stream, untrusted);
+    private PeerTls(SslStream stream, Task trustLost) => (_stream, TrustLost) = (stream, trustLost);
 
-    /// <summary>Completes when <see cref="Remote"/> is revoked or its CA is no longer trusted, but not when it expires.</summary>
-    public Task Untrusted { get; }
+    /// <summary>
+    /// Completes when <see cref="RemoteCertificate"/> is revoked or its CA is no longer trusted, but not when it expires.
+    /// </summary>
+    public Task TrustLost { get; }
 
     /// <summary>The certificate of the other node, which is valid and signed by a trusted CA.</summary>
-    public X509Certificate2 Remote => (X509Certificate2)_stream.RemoteCertificate!;
+    public X509Certificate2 RemoteCertificate => (X509Certificate2)_stream.RemoteCertificate!;
 
     /// <summary>Performs the TLS handshake, and checks that the peer's certificate belongs to this site.</summary>
     /// <param name="certificates">This node's certificate and trusted CAs.</param>
     /// <param name="site">The name of this node's site.</param>
-    /// <param name="dialled">The host name that the peer's certificate must match, or null for an incoming connection.</param>
+    /// <param name="targetHost">The host name that the peer's certificate must match, or null for an incoming connection.</param>
     /// <exception cref="AuthenticationException">Either side rejected the other's certificate, or the peer does not use TLS.</exception>
     public static async Task<PeerTls> StartAsync(
-        PeerSocket socket, Certificates certificates, string site, string? dialled, CancellationToken cancellationToken)
+        PeerSocket socket, Certificates certificates, string site, string? targetHost, CancellationToken cancellationToken)
     {
         SslStream stream = new(socket.Stream, leaveInnerStreamOpen: true);
-        string? refused = null;
-        TaskCompletionSource untrusted = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        string? refusalReason = null;
+        TaskCompletionSource trustLost = new(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
-            if (dialled is not null)
-                await stream.AuthenticateAsClientAsync(certificates.ForClient(dialled, _ => untrusted.SetResult()), cancellationToken)
+            if (targetHost is not null)
+                await stream.AuthenticateAsClientAsync(certificates.ForClient(targetHost, _ => trustLost.SetResult()), cancellationToken)
                     .ConfigureAwait(false);
             else
                 await stream.AuthenticateAsServerAsync(
-                    certificates.ForServer(needsClientCertificate: true, reason => refused = reason, untrusted.SetResult),
+                    certificates.ForServer(needsClientCertificate: true, reason => refusalReason = reason, trustLost.SetResult),
                     cancellationToken).ConfigureAwait(false);
             // Check that the certificate was issued for this site. Checking the CA and host is not enough, because sites set up with join
             // tokens share one CA and can use the same private addresses.
             X509Certificate2 remote = (X509Certificate2)stream.RemoteCertificate!;
-            if (certificates.Certificate is { } own && CertificateNames.JoinedSite(remote) != CertificateNames.JoinedSite(own))
+            if (certificates.Certificate is { } local && CertificateNames.JoinedSite(remote) != CertificateNames.JoinedSite(local))
                 throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} is for another site: "
                     + "all nodes of a site need join tokens for the same name, or none");
-            if (certificates.Certificate is { } mine && !IsOfSameSite(remote, mine, site))
+            if (certificates.Certificate is { } localCertificate && !IsOfSameSite(remote, localCertificate, site))
                 throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} does not name the site '{site}': "
                     + $"give all nodes certificates with that organization (`regatta certs create --site {site}`)");
         }
-        catch (Exception e) when ((refused ?? TlsFailure.Describe(e)) is { } reason)
+        catch (Exception e) when ((refusalReason ?? TlsFailure.Describe(e)) is { } reason)
         {
             await stream.DisposeAsync().ConfigureAwait(false);
             throw new AuthenticationException(
@@ -65,7 +67,7 @@ internal sealed class PeerTls : IAsyncDisposable
         }
 
         socket.Stream = stream;
-        return new PeerTls(stream, untrusted.Task);
+        return new PeerTls(stream, trustLost.Task);
     }
 
     public ValueTask DisposeAsync() => _stream.DisposeAsync();
@@ -79,12 +81,12 @@ internal sealed class PeerTls : IAsyncDisposable
     /// node's certificate. In the second case, a wildcard certificate must also match the rest of the subject, because it identifies no
     /// single host.
     /// </remarks>
-    private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 own, string site)
+    private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 local, string site)
     {
         ImmutableArray<string> organizations = CertificateNames.Organizations(remote);
         bool hasWildcard = remote.Extensions.OfType<X509SubjectAlternativeNameExtension>()
             .Any(static names => names.EnumerateDnsNames().Any(static name => name.Contains('*', StringComparison.Ordinal)));
         return organizations.Contains(site)
-            || (hasWildcard ? remote.Subject == own.Subject : organizations.ToHashSet().SetEquals(CertificateNames.Organizations(own)));
+            || (hasWildcard ? remote.Subject == local.Subject : organizations.ToHashSet().SetEquals(CertificateNames.Organizations(local)));
     }
 }

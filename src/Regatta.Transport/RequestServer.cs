@@ -4,65 +4,66 @@ namespace Regatta.Transport;
 
 /// <summary>
 /// Serves the requests that another node sends over one connection: passes them to the <c>IPeerHandler</c> and queues the replies. Only the
-/// connection's read loop may call <c>Check</c> and <c>Add</c>.
+/// connection's read loop may call <c>CheckPendingBytesLimit</c> and <c>Add</c>.
 /// </summary>
-/// <param name="down">Cancelled when the connection is closed.</param>
+/// <param name="closing">Cancelled when the connection is closed.</param>
 internal sealed class RequestServer(
-    long peer, PeerNetworkOptions options, IPeerHandler handler, Outbox outbox, IncomingCallCount served, ConnectionLog journal,
-    CancellationToken down)
+    long peerId, PeerNetworkOptions options, IPeerHandler handler, Outbox outbox, ActiveCallTracker incomingCalls, ConnectionLog log,
+    CancellationToken closing)
 {
-    private const int GroupsKept = 1024;
-    private const int MaxMessageChars = 4096;
+    private const int MaxIdleGroups = 1024;
+    private const int MaxErrorChars = 4096;
 
-    private readonly Dictionary<long, IncomingGroup> _groups = [];
+    private readonly Dictionary<long, GroupRequestQueue> _queuesByGroup = [];
 
     /// <summary>
     /// The maximum total size of one Raft group's unanswered requests. It is twice what this node would send itself, because the peer can
     /// have a different limit while a configuration change is rolled out.
     /// </summary>
-    private readonly long _limit = 2 * PeerNetworkOptions.CostOf(Math.Max(options.GroupBytesInFlight, options.MaxMessageBytes));
+    private readonly long _maxPendingBytesPerGroup =
+        2 * PeerNetworkOptions.GetFlowControlBytes(Math.Max(options.MaxGroupBytesInFlight, options.MaxMessageBytes));
 
     /// <summary>Checks that an incoming request fits within its group's limit on unanswered requests.</summary>
     /// <param name="length">The number of bytes of the request received so far.</param>
     /// <exception cref="MalformedFrameException">The other side exceeds the limit.</exception>
-    public void Check(long group, int length)
+    public void CheckPendingBytesLimit(long group, int length)
     {
-        if (_groups.TryGetValue(group, out IncomingGroup? requests) && requests.Bytes + PeerNetworkOptions.CostOf(length) > _limit)
+        if (_queuesByGroup.TryGetValue(group, out GroupRequestQueue? requests)
+            && requests.PendingBytes + PeerNetworkOptions.GetFlowControlBytes(length) > _maxPendingBytesPerGroup)
             throw new MalformedFrameException(
-                $"it sent more than {_limit} bytes of requests of group {group} without waiting for the replies");
+                $"it sent more than {_maxPendingBytesPerGroup} bytes of requests of group {group} without waiting for the replies");
     }
 
     public void Add(IncomingRequest request)
     {
-        if (!_groups.TryGetValue(request.Group, out IncomingGroup? group))
+        if (!_queuesByGroup.TryGetValue(request.Group, out GroupRequestQueue? group))
         {
-            ForgetIdle();
-            _groups.Add(request.Group, group = NewGroup());
+            RemoveIdleGroups();
+            _queuesByGroup.Add(request.Group, group = NewGroupQueue());
         }
 
-        served.Enter();
+        incomingCalls.Enter();
         group.Add(request);
     }
 
-    /// <summary>Passes a one-way message to the handler.</summary>
-    public void Receive(PeerMethod method, ReadOnlyMemory<byte> message) => handler.Receive(peer, method, message);
+    public void Receive(PeerMethod method, ReadOnlyMemory<byte> message) => handler.Receive(peerId, method, message);
 
-    private IncomingGroup NewGroup()
+    private GroupRequestQueue NewGroupQueue()
     {
-        IncomingGroup? group = null;
-        return group = new IncomingGroup(request => _ = ServeAsync(group!, request));
+        GroupRequestQueue? group = null;
+        return group = new GroupRequestQueue(request => _ = ServeAsync(group!, request));
     }
 
     /// <summary>
-    /// Handles one request and queues its reply. The task is not awaited; shutdown waits for it through <see cref="IncomingCallCount"/>.
+    /// Handles one request and queues its reply. The task is not awaited; shutdown waits for it through <see cref="ActiveCallTracker"/>.
     /// </summary>
-    private async Task ServeAsync(IncomingGroup group, IncomingRequest request)
+    private async Task ServeAsync(GroupRequestQueue group, IncomingRequest request)
     {
         (FrameKind kind, ReadOnlyMemory<byte> reply) = (FrameKind.Failure, default);
         try
         {
-            down.ThrowIfCancellationRequested();
-            reply = await handler.HandleAsync(peer, request.Group, request.Method, request.Body, down).ConfigureAwait(false);
+            closing.ThrowIfCancellationRequested();
+            reply = await handler.HandleAsync(peerId, request.Group, request.Method, request.Body, closing).ConfigureAwait(false);
             if (reply.Length > options.MaxMessageBytes)
                 throw new InvalidOperationException(
                     $"The reply has {reply.Length} bytes, more than the {options.MaxMessageBytes} that may be sent");
@@ -70,22 +71,23 @@ internal sealed class RequestServer(
         }
         catch (Exception e)
         {
-            if (!down.IsCancellationRequested)
-                journal.HandlerFailed(peer, request.Group, request.Method, e);
-            reply = Encoding.UTF8.GetBytes(e.Message.Length <= MaxMessageChars ? e.Message : e.Message[..MaxMessageChars]);
+            if (!closing.IsCancellationRequested)
+                log.RecordHandlerFailure(peerId, request.Group, request.Method, e);
+            reply = Encoding.UTF8.GetBytes(e.Message.Length <= MaxErrorChars ? e.Message : e.Message[..MaxErrorChars]);
         }
 
         // Free the request's flow-control bytes before replying, because the peer can send more as soon as it has the reply.
-        group.Leave(request);
+        group.Release(request);
         outbox.Reply(kind, request.Group, request.Id, request.Method, reply);
-        served.Leave();
+        incomingCalls.Leave();
     }
 
-    private void ForgetIdle()
+    private void RemoveIdleGroups()
     {
-        if (_groups.Count < GroupsKept)
+        if (_queuesByGroup.Count < MaxIdleGroups)
             return;
-        foreach (long group in _groups.Where(static group => group.Value.Bytes == 0).Select(static group => group.Key).ToArray())
-            _groups.Remove(group);
+        foreach (long group in _queuesByGroup.Where(static group => group.Value.PendingBytes == 0).Select(static group => group.Key)
+            .ToArray())
+            _queuesByGroup.Remove(group);
     }
 }

@@ -7,82 +7,82 @@ namespace Regatta.Transport;
 /// group delays another group's small one by only one frame. Messages of one group keep their order. Not thread-safe: guarded by the lock
 /// of its <c>Outbox</c>.
 /// </summary>
-internal sealed class RoundRobinQueue(int frameBytes)
+internal sealed class RoundRobinQueue(int maxFrameBytes)
 {
     /// <summary>
     /// Once this many Raft groups have a queue, the empty queues are removed. Until then they are kept, to save allocations.
     /// </summary>
-    private const int GroupsKept = 1024;
+    private const int MaxIdleGroups = 1024;
 
-    private readonly Dictionary<long, Queue<OutgoingMessage>> _groups = [];
-    private readonly Queue<(long Group, Queue<OutgoingMessage> Messages)> _turns = new();
-    private bool _owesPing;
-    private bool _owesPong;
+    private readonly Dictionary<long, Queue<OutgoingMessage>> _queuesByGroup = [];
+    private readonly Queue<(long Group, Queue<OutgoingMessage> Messages)> _readyGroups = new();
+    private bool _isPingDue;
+    private bool _isPongDue;
 
-    public bool IsEmpty => _turns.Count == 0 && !_owesPing && !_owesPong;
+    public bool IsEmpty => _readyGroups.Count == 0 && !_isPingDue && !_isPongDue;
 
-    public void AddPing() => _owesPing = true;
+    public void AddPing() => _isPingDue = true;
 
-    public void AddPong() => _owesPong = true;
+    public void AddPong() => _isPongDue = true;
 
     public void Add(OutgoingMessage message)
     {
-        if (!_groups.TryGetValue(message.Group, out Queue<OutgoingMessage>? messages))
+        if (!_queuesByGroup.TryGetValue(message.Group, out Queue<OutgoingMessage>? messages))
         {
-            ForgetIdle();
-            _groups.Add(message.Group, messages = new Queue<OutgoingMessage>());
+            RemoveIdleGroups();
+            _queuesByGroup.Add(message.Group, messages = new Queue<OutgoingMessage>());
         }
 
         messages.Enqueue(message);
         if (messages.Count == 1)
-            _turns.Enqueue((message.Group, messages));
+            _readyGroups.Enqueue((message.Group, messages));
     }
 
     /// <summary>Writes the next frame.</summary>
-    /// <param name="ended">
+    /// <param name="dequeued">
     /// The message that this call removed from the queue, or null. A message is removed after its last frame, or if it was cancelled before
     /// sending began.
     /// </param>
     /// <returns>
     /// The number of bytes written. This is 0 if the queue is empty, or if the call only dropped a cancelled message, in which case
-    /// <paramref name="ended"/> is set.
+    /// <paramref name="dequeued"/> is set.
     /// </returns>
-    public int Write(IBufferWriter<byte> output, out OutgoingMessage? ended)
+    public int Write(IBufferWriter<byte> output, out OutgoingMessage? dequeued)
     {
-        ended = null;
-        if (_owesPing || _owesPong)
+        dequeued = null;
+        if (_isPingDue || _isPongDue)
             return WriteKeepAlive(output);
-        if (!_turns.TryDequeue(out (long Group, Queue<OutgoingMessage> Messages) turn))
+        if (!_readyGroups.TryDequeue(out (long Group, Queue<OutgoingMessage> Messages) next))
             return 0;
-        OutgoingMessage message = turn.Messages.Peek();
+        OutgoingMessage message = next.Messages.Peek();
         int bytes = 0;
-        bool isOver = true;
-        if (message.TryNext(frameBytes, out Frame frame, out ReadOnlyMemory<byte> piece))
+        bool isLastFrame = true;
+        if (message.TryGetNextFrame(maxFrameBytes, out Frame frame, out ReadOnlyMemory<byte> fragment))
         {
-            frame.Write(output, piece.Span);
-            bytes = Frame.HeaderBytes + piece.Length;
-            isOver = !frame.HasMore;
+            frame.Write(output, fragment.Span);
+            bytes = Frame.HeaderBytes + fragment.Length;
+            isLastFrame = !frame.HasMore;
         }
 
-        if (isOver)
-            ended = turn.Messages.Dequeue();
-        if (turn.Messages.Count > 0)
-            _turns.Enqueue(turn);
+        if (isLastFrame)
+            dequeued = next.Messages.Dequeue();
+        if (next.Messages.Count > 0)
+            _readyGroups.Enqueue(next);
         return bytes;
     }
 
     private int WriteKeepAlive(IBufferWriter<byte> output)
     {
-        Frame.Of(_owesPong ? FrameKind.Pong : FrameKind.Ping).Write(output, default);
-        (_owesPing, _owesPong) = (_owesPing && _owesPong, false);
+        Frame.Of(_isPongDue ? FrameKind.Pong : FrameKind.Ping).Write(output, default);
+        (_isPingDue, _isPongDue) = (_isPingDue && _isPongDue, false);
         return Frame.HeaderBytes;
     }
 
-    private void ForgetIdle()
+    private void RemoveIdleGroups()
     {
-        if (_groups.Count < GroupsKept)
+        if (_queuesByGroup.Count < MaxIdleGroups)
             return;
-        foreach (long group in _groups.Where(static group => group.Value.Count == 0).Select(static group => group.Key).ToArray())
-            _groups.Remove(group);
+        foreach (long group in _queuesByGroup.Where(static group => group.Value.Count == 0).Select(static group => group.Key).ToArray())
+            _queuesByGroup.Remove(group);
     }
 }

@@ -16,7 +16,7 @@ internal enum ProofPurpose : byte
     Listener = 2,
 
     /// <summary>The last handshake message, which proves that the first one was not a replay.</summary>
-    Presence = 3,
+    Confirmation = 3,
 }
 
 /// <summary>The shared secret with which the nodes of a site authenticate each other. Immutable.</summary>
@@ -37,18 +37,19 @@ internal sealed class SiteKey
     /// The data directory ids of the site's initial nodes. Only the first is used: that of the node that created the site.
     /// </param>
     /// <returns>The site's key, or null if the site has not been created yet.</returns>
-    public static SiteKey? Of(Guid history, ImmutableArray<Guid> founders)
+    public static SiteKey? Derive(Guid historyId, ImmutableArray<Guid> founders)
     {
-        if (history == Guid.Empty || founders.IsEmpty)
+        if (historyId == Guid.Empty || founders.IsEmpty)
             return null;
-        byte[] known = [.. "regatta site key 1"u8, .. history.ToByteArray(), .. founders[0].ToByteArray()];
-        return new SiteKey(SHA256.HashData(known));
+        byte[] keyMaterial = [.. "regatta site key 1"u8, .. historyId.ToByteArray(), .. founders[0].ToByteArray()];
+        return new SiteKey(SHA256.HashData(keyMaterial));
     }
 
     /// <summary>Computes the HMAC with which this node proves that it knows the key.</summary>
     /// <param name="transcript">The handshake messages exchanged so far.</param>
-    public byte[] Prove(ProofPurpose what, ReadOnlySpan<byte> transcript) => HMACSHA256.HashData(_key, (byte[])[(byte)what, .. transcript]);
+    public byte[] ComputeProof(ProofPurpose purpose, ReadOnlySpan<byte> transcript) =>
+        HMACSHA256.HashData(_key, (byte[])[(byte)purpose, .. transcript]);
 
-    public bool IsProof(ReadOnlySpan<byte> proof, ProofPurpose what, ReadOnlySpan<byte> transcript) =>
-        CryptographicOperations.FixedTimeEquals(proof, Prove(what, transcript));
+    public bool VerifyProof(ReadOnlySpan<byte> proof, ProofPurpose purpose, ReadOnlySpan<byte> transcript) =>
+        CryptographicOperations.FixedTimeEquals(proof, ComputeProof(purpose, transcript));
 }

@@ -14,18 +14,18 @@ public sealed class TransferWindow(TimeProvider time)
     private const int MaxChunkBytes = 1 << 20;
 
     // A short burst proves little, because a traffic shaper lets it pass at full speed. The window grows to at most this multiple of it.
-    private const double MaxGain = 3;
+    private const double MaxGrowthFactor = 3;
 
     private static readonly TimeSpan MaxRoundTrip = TimeSpan.FromSeconds(2);
 
     // After this long without a delivery the window starts small again, because the link may have changed.
-    private static readonly TimeSpan IdleTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan IdleResetTimeout = TimeSpan.FromSeconds(10);
 
     private readonly Lock _gate = new();
-    private int _bytes = InitialBytes;
-    private long _inFlight;
-    private long _deliveredAt = time.GetTimestamp();
-    private TimeSpan _roundTrip = MaxRoundTrip;
+    private int _windowBytes = InitialBytes;
+    private long _bytesInFlight;
+    private long _lastDeliveryAt = time.GetTimestamp();
+    private TimeSpan _minRoundTrip = MaxRoundTrip;
 
     /// <summary>The current limit on the bytes in flight.</summary>
     public int Bytes
@@ -33,7 +33,7 @@ public sealed class TransferWindow(TimeProvider time)
         get
         {
             lock (_gate)
-                return _bytes > InitialBytes && time.GetElapsedTime(_deliveredAt) > IdleTimeout ? InitialBytes : _bytes;
+                return _windowBytes > InitialBytes && time.GetElapsedTime(_lastDeliveryAt) > IdleResetTimeout ? InitialBytes : _windowBytes;
         }
     }
 
@@ -41,34 +41,37 @@ public sealed class TransferWindow(TimeProvider time)
     public int ChunkBytes => Math.Clamp(Bytes / 4, MinChunkBytes, MaxChunkBytes);
 
     /// <summary>Whether another chunk may be sent. Always true if nothing is in flight.</summary>
-    public bool HasRoom => Volatile.Read(ref _inFlight) < Bytes;
+    public bool CanSend => Volatile.Read(ref _bytesInFlight) < Bytes;
 
     /// <summary>
     /// A round trip plus half a second. TCP needs further round trips to repair a loss, so five are allowed, up to one second.
     /// </summary>
-    private TimeSpan TargetDelay => TimeSpan.FromSeconds(Math.Max(_roundTrip.TotalSeconds + 0.5, Math.Min(5 * _roundTrip.TotalSeconds, 1)));
+    private TimeSpan TargetDelay =>
+        TimeSpan.FromSeconds(Math.Max(_minRoundTrip.TotalSeconds + 0.5, Math.Min(5 * _minRoundTrip.TotalSeconds, 1)));
 
     /// <summary>Records that a chunk is being sent or requested. Pass the result to <see cref="RecordDelivery"/>.</summary>
-    public SentChunk RecordSend(int bytes) => new(bytes, Interlocked.Add(ref _inFlight, bytes), time.GetTimestamp());
+    public SentChunk RecordSend(int bytes) => new(bytes, Interlocked.Add(ref _bytesInFlight, bytes), time.GetTimestamp());
 
     /// <summary>Records that a chunk has arrived, and resizes the window by at most the chunk's size.</summary>
     public void RecordDelivery(SentChunk chunk)
     {
         lock (_gate)
         {
-            int before = Bytes;
-            _deliveredAt = time.GetTimestamp();
-            Interlocked.Add(ref _inFlight, -chunk.Bytes);
-            TimeSpan delay = time.GetElapsedTime(chunk.SentAt, _deliveredAt);
+            int oldSize = Bytes;
+            _lastDeliveryAt = time.GetTimestamp();
+            Interlocked.Add(ref _bytesInFlight, -chunk.Bytes);
+            TimeSpan delay = time.GetElapsedTime(chunk.SentAt, _lastDeliveryAt);
             // A delay that remains with the smallest window is not this transfer's doing: the path is longer now, or others fill it.
-            if (delay < _roundTrip || (before == MinBytes && chunk.InFlight < 2 * MinBytes))
-                _roundTrip = delay < MaxRoundTrip ? delay : MaxRoundTrip;
+            if (delay < _minRoundTrip || (oldSize == MinBytes && chunk.InFlight < 2 * MinBytes))
+                _minRoundTrip = delay < MaxRoundTrip ? delay : MaxRoundTrip;
 
             // rate = chunk.InFlight / delay, and the ideal window = rate * TargetDelay.
-            double gain = Math.Min(TargetDelay / delay, MaxGain);
+            double gain = Math.Min(TargetDelay / delay, MaxGrowthFactor);
             // Each late chunk takes off only its own share, so that a single lost packet does not empty the window.
-            double after = gain < 1 ? before - (chunk.Bytes * (1 - gain)) : Math.Clamp(chunk.InFlight * gain, before, before + chunk.Bytes);
-            _bytes = Math.Clamp((int)after, MinBytes, MaxBytes);
+            double newSize = gain < 1
+                ? oldSize - (chunk.Bytes * (1 - gain))
+                : Math.Clamp(chunk.InFlight * gain, oldSize, oldSize + chunk.Bytes);
+            _windowBytes = Math.Clamp((int)newSize, MinBytes, MaxBytes);
         }
     }
 }

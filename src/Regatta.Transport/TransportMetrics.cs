@@ -2,7 +2,6 @@ using System.Diagnostics.Metrics;
 
 namespace Regatta.Transport;
 
-/// <summary>The metrics of connections between nodes, in the meter <c>Regatta</c>.</summary>
 internal static class TransportMetrics
 {
     private static readonly Meter Meter = new("Regatta");

@@ -22,7 +22,7 @@ internal static class Welcome
         if (key is null)
             return bytes;
         bytes[NonceBytes] = 1;
-        key.Prove(ProofPurpose.Listener, [.. hello, .. bytes.AsSpan(..NonceBytes)]).CopyTo(bytes, NonceBytes + 1);
+        key.ComputeProof(ProofPurpose.Listener, [.. hello, .. bytes.AsSpan(..NonceBytes)]).CopyTo(bytes, NonceBytes + 1);
         return bytes;
     }
 
@@ -31,14 +31,14 @@ internal static class Welcome
     /// <returns>
     /// Null if the message is valid. Otherwise, an error phrase for the log, such as "does not know the key of this site".
     /// </returns>
-    public static string? Fault(ReadOnlySpan<byte> bytes, ReadOnlySpan<byte> hello, SiteKey? key)
+    public static string? Validate(ReadOnlySpan<byte> bytes, ReadOnlySpan<byte> hello, SiteKey? key)
     {
         if (bytes.Length != Bytes || bytes[NonceBytes] > 1)
             return "does not speak the protocol between nodes; check that this is its raft.address";
         // Accept a peer that sends no HMAC, because a node with an empty disk does not know the site's shared secret. The address that we
         // dialled already tells us who the peer is.
         return key is null || bytes[NonceBytes] == 0
-            || key.IsProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])
+            || key.VerifyProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])
             ? null
             : "does not know the key of this site: another program answers there, or the node's data directory belongs to another site";
     }

@@ -26,7 +26,7 @@ let private cycles =
     [ for project in List.filter isBuilt projects ->
           testCase $"the namespaces of {project.Name} have no cycle" (fun () ->
               // For each pair of namespaces a few uses: the pair with the fewest is usually the wrong one.
-              [ for (from, target), uses in onCycles (ofProject project) |> List.groupBy (fun one -> one.From, one.To) do
+              [ for (from, target), uses in onCycles (ofProject project) |> List.groupBy (fun dependency -> dependency.From, dependency.To) do
                     let some = uses |> List.truncate 3 |> List.map describe |> String.concat "; "
                     $"{from} -> {target} ({uses.Length}): {some}" ]
               |> expectNone) ]
@@ -54,7 +54,9 @@ let private server =
     testCase "Regatta.Server uses neither gRPC, nor ASP.NET Core, nor generated service stubs" (fun () ->
         let stubs = serviceStubs (named "Regatta.Protocol")
         Expect.contains stubs "Regatta.Protocol.V1.KV" "the stubs are recognized"
-        forbid "Regatta.Server" (fun one -> within "Grpc" one.To || within "Microsoft.AspNetCore" one.To || stubs.Contains one.Used))
+
+        forbid "Regatta.Server" (fun dependency ->
+            within "Grpc" dependency.To || within "Microsoft.AspNetCore" dependency.To || stubs.Contains dependency.Used))
 
 /// Lowest first. All areas share the root and the first three folders.
 let private areas = [ "Calls"; "Options"; "Events"; "Catalogue"; "Access"; "Sites"; "Kv"; "Releases"; "Operations" ]
@@ -65,30 +67,31 @@ let private serverAreas =
     testCase "an area of Regatta.Server uses only the areas below it" (fun () ->
         let folders = List.map _.FolderNamespace (named "Regatta.Server").Files |> List.distinct
         Expect.equal (List.filter (areaOf >> Option.isNone) folders) [ "Regatta.Server" ] "the folders outside the areas"
-        forbid "Regatta.Server" (fun one -> areaOf one.To > areaOf one.From))
+        forbid "Regatta.Server" (fun dependency -> areaOf dependency.To > areaOf dependency.From))
 
 let private releases =
     testCase "below Releases, only the resolution of names and the observation of readers read a release's records" (fun () ->
         let records = [ for name in [ "StagedTables"; "StagedView"; "ReleaseMessages" ] -> $"Regatta.Server.Catalogue.{name}" ]
 
         let users =
-            [ for one in ofProject (named "Regatta.Server") do
-                  if List.contains one.Used records && areaOf one.From < areaOf "Regatta.Server.Releases" then
-                      if one.From = "Regatta.Server.Kv.Readers" then one.From else one.User ]
+            [ for dependency in ofProject (named "Regatta.Server") do
+                  if List.contains dependency.Used records && areaOf dependency.From < areaOf "Regatta.Server.Releases" then
+                      if dependency.From = "Regatta.Server.Kv.Readers" then dependency.From else dependency.User ]
 
         Expect.equal (set users - set records) (set [ "Regatta.Server.Catalogue.RingAlias"; "Regatta.Server.Kv.Readers" ]) "the users")
 
 let private api =
     testCase "Regatta.Api uses neither Regatta.Storage nor Regatta.Tables" (fun () ->
-        forbid "Regatta.Api" (fun one -> within "Regatta.Storage" one.To || within "Regatta.Tables" one.To))
+        forbid "Regatta.Api" (fun dependency -> within "Regatta.Storage" dependency.To || within "Regatta.Tables" dependency.To))
 
 let private protocols =
     testCase "no protocol folder of Regatta.Api uses another one" (fun () ->
         let all = [ for folder in [ "V1"; "Etcd"; "Replication"; "Http" ] -> $"Regatta.Api.{folder}" ]
         Expect.containsAll (List.map _.FolderNamespace (named "Regatta.Api").Files) all "the protocol folders"
 
-        forbid "Regatta.Api" (fun one ->
-            List.allPairs all all |> List.exists (fun (from, other) -> from <> other && within from one.From && within other one.To)))
+        forbid "Regatta.Api" (fun dependency ->
+            List.allPairs all all
+            |> List.exists (fun (from, other) -> from <> other && within from dependency.From && within other dependency.To)))
 
 let private nativeCalls =
     testCase "only Regatta.Platform calls the system's libraries, and only Regatta.Storage calls RocksDB" (fun () ->
@@ -101,15 +104,17 @@ let private nativeCalls =
 /// The analyzer CA1416 demands such a question before any call that some system lacks. Packages for applications must ask by themselves.
 let private systems =
     testCase "of the node and the command, only Regatta.Platform asks which system it runs on" (fun () ->
-        let asks (file: SourceFile) = captures @"(OperatingSystem\b|IsOSPlatform|OSVersion|RuntimeIdentifier|""/(proc|sys|dev)/)" file.Text
+        let platformChecks (file: SourceFile) =
+            captures @"(OperatingSystem\b|IsOSPlatform|OSVersion|RuntimeIdentifier|""/(proc|sys|dev)/)" file.Text
+
         let platform = named "Regatta.Platform"
-        Expect.isNonEmpty (List.collect asks platform.Files) "the questions are recognized"
+        Expect.isNonEmpty (List.collect platformChecks platform.Files) "the questions are recognized"
 
         expectNone
             [ for project in projects do
                   if project.IsProduct && not project.IsLibraryPackage && project <> platform then
                       for file in project.Files do
-                          for found in asks file -> $"{file.Path} uses {found}" ])
+                          for found in platformChecks file -> $"{file.Path} uses {found}" ])
 
 /// The errors of etcd and of libraries have no reasons, so this concerns the files that handle Regatta's.
 let private errorTexts =
@@ -179,8 +184,8 @@ let private cycleFinder =
     testCase "the search for cycles finds a cycle of three namespaces, and nothing beside it" (fun () ->
         let uses (from, target) = { From = from; User = from; To = target; Used = target }
         let cycle = List.map uses [ "a", "b"; "b", "c"; "c", "a" ]
-        let beside = List.map uses [ "top", "a"; "a", "a"; "c", "bottom"; "top", "bottom" ]
-        Expect.equal (onCycles (beside @ cycle)) cycle "on the cycle")
+        let acyclic = List.map uses [ "top", "a"; "a", "a"; "c", "bottom"; "top", "bottom" ]
+        Expect.equal (onCycles (acyclic @ cycle)) cycle "on the cycle")
 
 let all =
     testList

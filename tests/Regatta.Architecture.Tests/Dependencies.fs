@@ -10,24 +10,24 @@ type Dependency = { From: string; User: string; To: string; Used: string }
 let describe dependency = $"{dependency.User} uses {dependency.Used}"
 
 /// Nested types, and those that the compiler makes for lambdas and async methods, count as the type around them.
-let rec private outermost (named: TypeReference) = if named.IsNested then outermost named.DeclaringType else named
+let rec private outermost (typeRef: TypeReference) = if typeRef.IsNested then outermost typeRef.DeclaringType else typeRef
 
 /// The types that a type is made of: `List<Key[]>` has List and Key.
-let rec private parts (named: TypeReference) : TypeReference seq =
-    match named with
+let rec private parts (typeRef: TypeReference) : TypeReference seq =
+    match typeRef with
     | :? GenericInstanceType as generic -> Seq.collect parts (Seq.append [ generic.ElementType ] generic.GenericArguments)
     | :? FunctionPointerType
     | :? GenericParameter -> []
     | :? TypeSpecification as built -> parts built.ElementType
-    | _ -> [ outermost named ]
+    | _ -> [ outermost typeRef ]
 
-let private signature (called: MethodReference) : TypeReference seq =
+let private signature (methodRef: MethodReference) : TypeReference seq =
     seq {
-        yield called.DeclaringType
-        yield called.ReturnType
-        yield! called.Parameters |> Seq.map _.ParameterType
+        yield methodRef.DeclaringType
+        yield methodRef.ReturnType
+        yield! methodRef.Parameters |> Seq.map _.ParameterType
 
-        match called with
+        match methodRef with
         | :? GenericInstanceMethod as generic -> yield! generic.GenericArguments
         | _ -> ()
     }
@@ -43,39 +43,39 @@ let private inBody (body: Cil.MethodBody) : TypeReference seq =
 
         for instruction in body.Instructions do
             match instruction.Operand with
-            | :? TypeReference as named -> yield named
-            | :? MethodReference as called -> yield! signature called
+            | :? TypeReference as typeRef -> yield typeRef
+            | :? MethodReference as methodRef -> yield! signature methodRef
             | :? FieldReference as field -> yield! [ field.DeclaringType; field.FieldType ]
             | _ -> ()
     }
 
-let private usedBy (defined: TypeDefinition) : TypeReference seq =
+let private usedBy (typeDef: TypeDefinition) : TypeReference seq =
     seq {
-        if not defined.IsInterface then yield defined.BaseType
-        yield! attributes defined
-        yield! defined.Interfaces |> Seq.map _.InterfaceType
-        yield! defined.Fields |> Seq.map _.FieldType
+        if not typeDef.IsInterface then yield typeDef.BaseType
+        yield! attributes typeDef
+        yield! typeDef.Interfaces |> Seq.map _.InterfaceType
+        yield! typeDef.Fields |> Seq.map _.FieldType
 
-        for method in defined.Methods do
+        for method in typeDef.Methods do
             yield! signature method
             yield! attributes method
             if method.HasBody then yield! inBody method.Body
     }
 
 /// Such as the class behind a collection expression, which the compiler puts into no namespace.
-let private isSynthesized (named: TypeReference) = named.Name.StartsWith '<'
+let private isSynthesized (typeRef: TypeReference) = typeRef.Name.StartsWith '<'
 
 let ofProject (project: Project) =
     use assembly = ModuleDefinition.ReadModule project.Assembly
     // Top-level statements are in no namespace; their file is in the project's root.
-    let namespaceOf (named: TypeReference) = if named.Namespace = "" then project.RootNamespace else named.Namespace
+    let namespaceOf (typeRef: TypeReference) = if typeRef.Namespace = "" then project.RootNamespace else typeRef.Namespace
 
     List.distinct
-        [ for defined in assembly.GetTypes() do
-              let user = outermost defined
+        [ for typeDef in assembly.GetTypes() do
+              let user = outermost typeDef
 
               if not (isSynthesized user) then
-                  for used in Seq.collect parts (usedBy defined) do
+                  for used in Seq.collect parts (usedBy typeDef) do
                       if not (isSynthesized used) then
                           { From = namespaceOf user
                             User = user.FullName
@@ -91,8 +91,8 @@ let serviceStubs (protocol: Project) =
     use assembly = ModuleDefinition.ReadModule protocol.Assembly
 
     set
-        [ for defined in assembly.Types do
-              if defined.Fields |> Seq.exists (fun field -> field.Name = "__ServiceName") then defined.FullName ]
+        [ for typeDef in assembly.Types do
+              if typeDef.Fields |> Seq.exists (fun field -> field.Name = "__ServiceName") then typeDef.FullName ]
 
 /// The native libraries that a project calls.
 let nativeLibraries (project: Project) =
@@ -101,12 +101,14 @@ let nativeLibraries (project: Project) =
 
 /// The dependencies that lie on a cycle of namespaces.
 let onCycles (dependencies: Dependency list) =
-    let between = dependencies |> List.filter (fun one -> one.From <> one.To)
-    let next = between |> List.groupBy _.From |> Map |> Map.map (fun _ all -> set (List.map _.To all))
+    let crossNamespace = dependencies |> List.filter (fun dependency -> dependency.From <> dependency.To)
+    let next = crossNamespace |> List.groupBy _.From |> Map |> Map.map (fun _ all -> set (List.map _.To all))
 
     let rec visit seen from =
         Set.difference (next.TryFind from |> Option.defaultValue Set.empty) seen
         |> Set.fold (fun seen found -> visit (Set.add found seen) found) seen
 
     let reachable = next |> Map.map (fun from _ -> visit Set.empty from)
-    between |> List.filter (fun one -> reachable.TryFind one.To |> Option.exists (Set.contains one.From))
+
+    crossNamespace
+    |> List.filter (fun dependency -> reachable.TryFind dependency.To |> Option.exists (Set.contains dependency.From))

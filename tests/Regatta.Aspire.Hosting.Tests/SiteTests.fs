@@ -18,7 +18,7 @@ open Regatta.Client
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private patience = TimeSpan.FromMinutes 2.
+let private timeout = TimeSpan.FromMinutes 2.
 
 let private orchestrator =
     Assembly.GetExecutingAssembly().GetCustomAttributes<AssemblyMetadataAttribute>()
@@ -36,25 +36,29 @@ let private compose (directory: string) =
     )
 
 /// Runs the application until the body has ended.
-let private running (builder: IDistributedApplicationBuilder) (sites: IResourceBuilder<IRegattaSite> list) (body: unit -> Task<unit>) =
+let private withApplication
+    (builder: IDistributedApplicationBuilder)
+    (sites: IResourceBuilder<IRegattaSite> list)
+    (body: unit -> Task<unit>)
+    =
     task {
         use application = builder.Build()
-        do! application.StartAsync().WaitAsync patience
+        do! application.StartAsync().WaitAsync timeout
 
         for site in sites do
             let! _ =
-                application.ResourceNotifications.WaitForResourceHealthyAsync(site.Resource.Name, CancellationToken.None).WaitAsync patience
+                application.ResourceNotifications.WaitForResourceHealthyAsync(site.Resource.Name, CancellationToken.None).WaitAsync timeout
 
             ()
 
         do! body ()
-        do! application.StopAsync().WaitAsync patience
+        do! application.StopAsync().WaitAsync timeout
     }
 
 let private client (site: IResourceBuilder<IRegattaSite>) =
     task {
         let! address = site.Resource.GetConnectionStringAsync(CancellationToken.None)
-        return new RegattaClient(ClientOptions(Endpoints = ClientOptions.Of(nonNull address).Endpoints, Timeout = patience))
+        return new RegattaClient(ClientOptions(Endpoints = ClientOptions.Of(nonNull address).Endpoints, Timeout = timeout))
     }
 
 let private follows =
@@ -62,8 +66,8 @@ let private follows =
         Needs.linux "Aspire's orchestrator"
 
         task {
-            use scratch = new Scratch()
-            let directory = scratch.Sub "application"
+            use scratch = new TempDirectory()
+            let directory = scratch.PathOf "application"
             Directory.CreateDirectory directory |> ignore
 
             for isAgain in [ false; true ] do
@@ -72,15 +76,15 @@ let private follows =
                 let follower = leader.AddFollowerSite "paris"
 
                 do!
-                    running builder [ leader; follower ] (fun () ->
+                    withApplication builder [ leader; follower ] (fun () ->
                         task {
-                            use! there = client follower
-                            let table = there.Table "default"
+                            use! followerClient = client follower
+                            let table = followerClient.Table "default"
                             let! before = table.GetAsync "greeting"
                             Expect.equal (not (isNull before)) isAgain "what an earlier run has written"
                             let! _ = table.PutAsync("greeting", "hello")
-                            use! here = client leader
-                            let! greeting = here.Table("default").GetAsync "greeting"
+                            use! leaderClient = client leader
+                            let! greeting = leaderClient.Table("default").GetAsync "greeting"
                             Expect.equal (nonNull greeting).Text "hello" "a write at the follower site reaches the leader site"
                         })
         })
@@ -104,11 +108,11 @@ let private containers =
                     let settings =
                         ExecutionConfigurationBuilder.Create(site.Resource).WithArgumentsConfig().WithEnvironmentVariablesConfig()
 
-                    let! made = settings.BuildAsync context
+                    let! built = settings.BuildAsync context
 
                     return
-                        [ for struct (argument, _) in made.Arguments -> argument ],
-                        [ for pair in made.EnvironmentVariables -> pair.Key, pair.Value ]
+                        [ for struct (argument, _) in built.Arguments -> argument ],
+                        [ for pair in built.EnvironmentVariables -> pair.Key, pair.Value ]
                 }
 
             let! first = run leader
@@ -123,7 +127,7 @@ let private containers =
         })
 
 /// The answer of a server that an application starts.
-let private answers (application: Process) (call: unit -> Task<HttpResponseMessage>) =
+let private waitForResponse (application: Process) (call: unit -> Task<HttpResponseMessage>) =
     task {
         let mutable answer = None
 
@@ -172,11 +176,11 @@ let private sample =
 
                 try
                     let url = $"http://127.0.0.1:{ports.Base}"
-                    let! put = answers application (fun () -> http.PutAsync($"{url}/tea/3", null))
+                    let! put = waitForResponse application (fun () -> http.PutAsync($"{url}/tea/3", null))
                     Expect.equal put.StatusCode HttpStatusCode.NoContent "written"
                     let! price = http.GetStringAsync $"{url}/tea"
                     Expect.equal price "3" "its price"
-                    let! dashboard = answers application (fun () -> http.GetAsync $"http://localhost:{ports.Base + 1}/login")
+                    let! dashboard = waitForResponse application (fun () -> http.GetAsync $"http://localhost:{ports.Base + 1}/login")
                     Expect.equal dashboard.StatusCode HttpStatusCode.OK "the dashboard"
                 finally
                     // Then the orchestrator ends what it has started.

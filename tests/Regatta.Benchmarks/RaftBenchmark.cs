@@ -40,9 +40,9 @@ internal static class RaftBenchmark
         using NodeDirectory directory = NodeDirectory.Open(path, NodeRole.Leader, 1, null);
         await using GroupHost host = await GroupHost.OpenAsync(
             directory, new GroupHostOptions(), NullLoggerFactory.Instance, TimeProvider.System);
-        long opened = Stopwatch.GetTimestamp();
+        long openedAt = Stopwatch.GetTimestamp();
         ITableGroup[] groups = await Task.WhenAll(Enumerable.Range(0, count).Select(number => StartAsync(host, directory, number)));
-        Console.WriteLine($"# {count} new group(s) writable after {Stopwatch.GetElapsedTime(opened).TotalMilliseconds:F0} ms");
+        Console.WriteLine($"# {count} new group(s) writable after {Stopwatch.GetElapsedTime(openedAt).TotalMilliseconds:F0} ms");
         await IdleAsync(options);
         foreach (int callers in options.Callers)
         {
@@ -54,7 +54,7 @@ internal static class RaftBenchmark
 
     private static async Task<ITableGroup> StartAsync(GroupHost host, NodeDirectory directory, int number) =>
         await host.StartAsync(
-            new GroupSpec(number + 1, $"table{number}", new Incarnation(directory.Identity.History, number)), CancellationToken.None);
+            new GroupSpec(number + 1, $"table{number}", new Incarnation(directory.Identity.HistoryId, number)), CancellationToken.None);
 
     private static async Task IdleAsync(Options options)
     {
@@ -72,12 +72,12 @@ internal static class RaftBenchmark
         using SyncCounter syncs = new();
         TimeSpan cpu = Cpu();
         (int gen0, int gen2) = (GC.CollectionCount(0), GC.CollectionCount(2));
-        long started = Stopwatch.GetTimestamp();
+        long startedAt = Stopwatch.GetTimestamp();
         using CancellationTokenSource stop = new(TimeSpan.FromSeconds(seconds), TimeProvider.System);
         List<long>[] latencies = await Task.WhenAll(
             Enumerable.Range(0, callers)
                 .Select(caller => Task.Run(() => PutAsync(groups[caller % groups.Length], caller, options.ValueBytes, stop.Token))));
-        double elapsed = Stopwatch.GetElapsedTime(started).TotalSeconds;
+        double elapsed = Stopwatch.GetElapsedTime(startedAt).TotalSeconds;
         long[] all = [.. latencies.SelectMany(list => list).Order()];
         return new Measurement(
             all, elapsed, (Cpu() - cpu).TotalMicroseconds / all.Length, syncs.Count, GC.CollectionCount(0) - gen0,
@@ -91,9 +91,9 @@ internal static class RaftBenchmark
         for (long sequence = 0; !stop.IsCancellationRequested; sequence++)
         {
             byte[] key = Encoding.ASCII.GetBytes($"key{caller:D5}-{sequence % 1000:D7}");
-            long started = Stopwatch.GetTimestamp();
+            long startedAt = Stopwatch.GetTimestamp();
             ProposalOutcome outcome = await group.ProposeAsync(new PutCommand(key, value, false), CancellationToken.None);
-            latencies.Add(Stopwatch.GetTimestamp() - started);
+            latencies.Add(Stopwatch.GetTimestamp() - startedAt);
             if (outcome.Result is null)
                 throw new InvalidOperationException($"{outcome.Failure}: {outcome.Reason}");
         }
@@ -110,9 +110,9 @@ internal static class RaftBenchmark
             $"{Latencies.Length / Seconds,10:F0} {Percentile(0.5),8:F2} {Percentile(0.99),8:F2} {CpuPerPut,11:F1} {Syncs / Seconds,8:F0} "
                 + $"{(double)Latencies.Length / Math.Max(1, Syncs),10:F1}  {Gen0}/{Gen2}");
 
-        private double Percentile(double share) =>
+        private double Percentile(double quantile) =>
             TimeSpan.FromTicks(
-                Latencies[(int)(share * (Latencies.Length - 1))] * TimeSpan.TicksPerSecond / Stopwatch.Frequency).TotalMilliseconds;
+                Latencies[(int)(quantile * (Latencies.Length - 1))] * TimeSpan.TicksPerSecond / Stopwatch.Frequency).TotalMilliseconds;
     }
 
     /// <summary>Counts the log's syncs through its meter.</summary>
@@ -141,11 +141,11 @@ internal static class RaftBenchmark
     {
         public static Options Parse(string[] args)
         {
-            Dictionary<string, string> given = args.Chunk(2).ToDictionary(pair => pair[0], pair => pair[1]);
-            string Value(string name, string otherwise) => given.GetValueOrDefault(name, otherwise);
-            double Number(string name, string otherwise) => double.Parse(Value(name, otherwise), CultureInfo.InvariantCulture);
-            int[] Numbers(string name, string otherwise) =>
-                [.. Value(name, otherwise).Split(',').Select(text => int.Parse(text, CultureInfo.InvariantCulture))];
+            Dictionary<string, string> values = args.Chunk(2).ToDictionary(pair => pair[0], pair => pair[1]);
+            string Value(string name, string fallback) => values.GetValueOrDefault(name, fallback);
+            double Number(string name, string fallback) => double.Parse(Value(name, fallback), CultureInfo.InvariantCulture);
+            int[] Numbers(string name, string fallback) =>
+                [.. Value(name, fallback).Split(',').Select(text => int.Parse(text, CultureInfo.InvariantCulture))];
             return new Options(
                 Numbers("--groups", "1,100"), Numbers("--callers", "1,64,256"), Number("--seconds", "5"), Number("--warmup", "3"),
                 (int)Number("--value-bytes", "128"), Number("--idle-seconds", "0"), Value("--directory", Path.GetTempPath()));

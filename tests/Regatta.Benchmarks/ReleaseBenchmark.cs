@@ -25,11 +25,11 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
 
     private const string Table = "default";
     private const string Draft = "default@draft";
-    private const int Changed = 10_000;
+    private const int MaxChangedKeys = 10_000;
     private const int Rounds = 5;
 
-    private static readonly ByteString Old = Bytes(new string('o', 128));
-    private static readonly ByteString New = Bytes(new string('n', 128));
+    private static readonly ByteString OldValue = Bytes(new string('o', 128));
+    private static readonly ByteString NewValue = Bytes(new string('n', 128));
 
     private readonly Releases.ReleasesClient _releases = new(sites[0]);
 
@@ -37,29 +37,29 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
     public static async Task<int> RunAsync(string[] arguments)
     {
         if (arguments is not [var text, "--regatta", var program] || !File.Exists(program)
-            || !int.TryParse(text, CultureInfo.InvariantCulture, out int keys) || keys < Changed)
+            || !int.TryParse(text, CultureInfo.InvariantCulture, out int keys) || keys < MaxChangedKeys)
         {
             await Console.Error.WriteLineAsync(Usage);
             return 2;
         }
 
         await using RegattaSite lab = new(Path.GetFullPath(program), Named("lab"));
-        LoadOptions load = await lab.AtLeaderAsync();
+        LoadOptions load = await lab.PrepareLeaderLoadAsync();
         using (GrpcChannel leader = GrpcChannel.ForAddress($"http://{load.Endpoints[0]}"))
-            await PutAsync(new(leader), Table, Enumerable.Range(0, keys), Old);
-        await using RegattaSite eu = new(lab.Program, Named("eu") with { Nodes = 1, Follows = lab });
-        await using RegattaSite us = new(lab.Program, Named("us") with { Nodes = 1, Follows = lab });
-        await using RegattaSite asia = new(lab.Program, Named("asia") with { Nodes = 1, Follows = lab });
+            await PutAsync(new(leader), Table, Enumerable.Range(0, keys), OldValue);
+        await using RegattaSite eu = new(lab.Program, Named("eu") with { Nodes = 1, Upstream = lab });
+        await using RegattaSite us = new(lab.Program, Named("us") with { Nodes = 1, Upstream = lab });
+        await using RegattaSite asia = new(lab.Program, Named("asia") with { Nodes = 1, Upstream = lab });
         RegattaSite[] all = [lab, eu, us, asia];
-        await Task.WhenAll(all.Select(static site => site.AtLeaderAsync()));
+        await Task.WhenAll(all.Select(static site => site.PrepareLeaderLoadAsync()));
         ReleaseBenchmark run = new([.. all.Select(static site => GrpcChannel.ForAddress($"http://{site.Endpoints[0]}"))]);
         Console.WriteLine($"init until all sites have their rings: {await TimeAsync(run.InitAsync) / 1000:0.0} s");
-        load = load with { Keys = Changed };
+        load = load with { Keys = MaxChangedKeys };
         bool isFast = await CompareReadsAsync(load, LoadOperation.Get) & await CompareReadsAsync(load, LoadOperation.LinearizableGet);
-        return isFast & await run.TimeStepsAsync(keys, changed: 100) & await run.TimeStepsAsync(keys, Changed) ? 0 : 1;
+        return isFast & await run.TimeStepsAsync(keys, changed: 100) & await run.TimeStepsAsync(keys, MaxChangedKeys) ? 0 : 1;
     }
 
-    private static SiteShape Named(string name) => new() { Options = [$"--site-name={name}"] };
+    private static SiteSpec Named(string name) => new() { Options = [$"--site-name={name}"] };
 
     private static ByteString Bytes(string text) => ByteString.CopyFromUtf8(text);
 
@@ -69,15 +69,15 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
 
     private static async Task<double> TimeAsync(Func<Task> step)
     {
-        long began = Stopwatch.GetTimestamp();
+        long startedAt = Stopwatch.GetTimestamp();
         await step();
-        return Stopwatch.GetElapsedTime(began).TotalMilliseconds;
+        return Stopwatch.GetElapsedTime(startedAt).TotalMilliseconds;
     }
 
-    private static bool Report(string what, List<double> figures, Func<double, bool> meetsGate)
+    private static bool Report(string label, List<double> samples, Func<double, bool> meetsGate)
     {
-        double median = figures.Order().ElementAt(figures.Count / 2);
-        Console.WriteLine($"{what}: median {median:G4}, {figures.Min():G4} to {figures.Max():G4}{(meetsGate(median) ? "" : ", MISSED")}");
+        double median = samples.Order().ElementAt(samples.Count / 2);
+        Console.WriteLine($"{label}: median {median:G4}, {samples.Min():G4} to {samples.Max():G4}{(meetsGate(median) ? "" : ", MISSED")}");
         return meetsGate(median);
     }
 
@@ -117,7 +117,8 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
     /// <summary>Writes keys that the load generator reads.</summary>
     private static async Task PutAsync(KV.KVClient kv, string table, IEnumerable<int> keys, ByteString value)
     {
-        foreach (RequestOp[] puts in keys.Select(i => new RequestOp { RequestPut = new() { Key = Key(i), Value = value } }).Chunk(Changed))
+        foreach (RequestOp[] puts in keys.Select(i => new RequestOp { RequestPut = new() { Key = Key(i), Value = value } })
+            .Chunk(MaxChangedKeys))
             await kv.TxnAsync(new() { Table = Bytes(table), Success = { puts } }, deadline: Deadline());
     }
 
@@ -125,22 +126,23 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
     private async Task<bool> TimeStepsAsync(int keys, int changed)
     {
         Console.WriteLine($"a release of {changed} keys:");
-        await PutAsync(new(sites[0]), Draft, Enumerable.Range(0, changed).Select(i => i * (keys / Changed)), New);
+        await PutAsync(new(sites[0]), Draft, Enumerable.Range(0, changed).Select(i => i * (keys / MaxChangedKeys)), NewValue);
         ReleaseStepRequest step = new() { Table = Table };
-        CallOptions patient = new(deadline: Deadline());
+        CallOptions callOptions = new(deadline: Deadline());
         (List<double> starts, List<double> hotfixes, List<double> aborts) = ([], [], []);
         for (int round = 0; round < Rounds; round++)
         {
             // Each round repeats the changes that the previous one aborted.
-            starts.Add(await TimeAsync(() => _releases.StartAsync(new() { Table = Table, Insist = true }, patient).ResponseAsync));
-            await _releases.PromoteAsync(step, patient);
-            await EverywhereAsync(_releases.PromoteAsync(step, patient), Key(0), New);
+            starts.Add(await TimeAsync(() => _releases.StartAsync(new() { Table = Table, Insist = true }, callOptions).ResponseAsync));
+            await _releases.PromoteAsync(step, callOptions);
+            await WaitForAllSitesAsync(_releases.PromoteAsync(step, callOptions), Key(0), NewValue);
             // As during a bake, all copies have the release before the next step.
             await Task.Delay(TimeSpan.FromSeconds(1), TimeProvider.System);
             Hotfix fix = new() { Key = Bytes("switch"), Value = Bytes($"{round}") };
             hotfixes.Add(await TimeAsync(
-                () => EverywhereAsync(_releases.HotfixAsync(new() { Table = Table, Keys = { fix } }, patient), fix.Key, fix.Value)));
-            aborts.Add(await TimeAsync(() => EverywhereAsync(_releases.AbortAsync(step, patient), Key(0), Old)));
+                () =>
+                    WaitForAllSitesAsync(_releases.HotfixAsync(new() { Table = Table, Keys = { fix } }, callOptions), fix.Key, fix.Value)));
+            aborts.Add(await TimeAsync(() => WaitForAllSitesAsync(_releases.AbortAsync(step, callOptions), Key(0), OldValue)));
         }
 
         return Report("  start, ms (gate 5000)", starts, static time => time < 5000)
@@ -149,7 +151,7 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
     }
 
     /// <summary>Waits for a call, and until every site shows a value.</summary>
-    private async Task EverywhereAsync(AsyncUnaryCall<ReleaseStatus> call, ByteString key, ByteString value)
+    private async Task WaitForAllSitesAsync(AsyncUnaryCall<ReleaseStatus> call, ByteString key, ByteString value)
     {
         await call;
         await Task.WhenAll(sites.Select(async site =>

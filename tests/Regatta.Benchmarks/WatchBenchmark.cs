@@ -21,15 +21,15 @@ internal sealed class WatchBenchmark
     private readonly ByteString _table;
     private readonly int _watchers;
     private readonly int _stalled;
-    private readonly ConcurrentDictionary<long, (long Sent, long Acknowledged)> _puts = new();
-    private readonly ConcurrentQueue<(long Revision, long Came)> _events = new();
+    private readonly ConcurrentDictionary<long, (long SentAt, long AckedAt)> _puts = new();
+    private readonly ConcurrentQueue<(long Revision, long ReceivedAt)> _events = new();
 
     private WatchBenchmark(Dictionary<string, string> options)
     {
         _options = options;
         _table = ByteString.CopyFromUtf8(options.GetValueOrDefault("table", "default"));
-        _watchers = Number("watchers", 1000);
-        _stalled = Number("stalled", 0);
+        _watchers = GetOption("watchers", 1000);
+        _stalled = GetOption("stalled", 0);
     }
 
     public static async Task<int> RunAsync(string[] arguments)
@@ -39,8 +39,8 @@ internal sealed class WatchBenchmark
         return 0;
     }
 
-    private int Number(string name, int otherwise) =>
-        _options.TryGetValue(name, out string? text) ? int.Parse(text, CultureInfo.InvariantCulture) : otherwise;
+    private int GetOption(string name, int fallback) =>
+        _options.TryGetValue(name, out string? text) ? int.Parse(text, CultureInfo.InvariantCulture) : fallback;
 
     private static ByteString Key(int number) =>
         ByteString.CopyFromUtf8(string.Create(CultureInfo.InvariantCulture, $"watched/{number:d5}"));
@@ -50,35 +50,35 @@ internal sealed class WatchBenchmark
         string address = "http://" + _options.GetValueOrDefault("endpoint", "127.0.0.1:8443");
         GrpcChannel[] channels = [.. Enumerable.Range(0, ((_watchers + StreamsPerConnection - 1) / StreamsPerConnection) + 1)
             .Select(_ => GrpcChannel.ForAddress(address))];
-        using CancellationTokenSource ending = new();
+        using CancellationTokenSource stop = new();
         TaskCompletionSource[] created = [.. Enumerable.Range(0, _watchers)
             .Select(static _ => new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously))];
         Task[] watching = [.. created.Select(
-            (begun, number) => WatchAsync(channels[1 + (number / StreamsPerConnection)], number, begun, ending.Token))];
-        await Task.WhenAll(created.Select(static begun => begun.Task));
-        long before = Resident();
+            (started, number) => WatchAsync(channels[1 + (number / StreamsPerConnection)], number, started, stop.Token))];
+        await Task.WhenAll(created.Select(static started => started.Task));
+        long before = GetResidentBytes();
         int puts = await PutAsync(new KV.KVClient(channels[0]));
         await Task.Delay(TimeSpan.FromSeconds(1), TimeProvider.System);
-        long after = Resident();
-        await ending.CancelAsync();
+        long after = GetResidentBytes();
+        await stop.CancelAsync();
         await Task.WhenAll(watching);
         Print(puts, before, after);
         foreach (GrpcChannel channel in channels)
             channel.Dispose();
     }
 
-    private async Task WatchAsync(GrpcChannel channel, int number, TaskCompletionSource begun, CancellationToken ending)
+    private async Task WatchAsync(GrpcChannel channel, int number, TaskCompletionSource started, CancellationToken stop)
     {
-        using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch(cancellationToken: ending);
+        using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch(cancellationToken: stop);
         await call.RequestStream.WriteAsync(
-            new WatchRequest { Create = new CreateWatch { WatchId = 1, Table = _table, Key = Key(number) } }, ending);
+            new WatchRequest { Create = new CreateWatch { WatchId = 1, Table = _table, Key = Key(number) } }, stop);
         try
         {
-            await call.ResponseStream.MoveNext(ending);
-            begun.SetResult();
+            await call.ResponseStream.MoveNext(stop);
+            started.SetResult();
             if (number < _stalled)
-                await Task.Delay(Timeout.InfiniteTimeSpan, TimeProvider.System, ending);
-            while (await call.ResponseStream.MoveNext(ending))
+                await Task.Delay(Timeout.InfiniteTimeSpan, TimeProvider.System, stop);
+            while (await call.ResponseStream.MoveNext(stop))
             {
                 long now = Stopwatch.GetTimestamp();
                 foreach (WatchEvent change in call.ResponseStream.Current.Events)
@@ -93,37 +93,37 @@ internal sealed class WatchBenchmark
 
     private async Task<int> PutAsync(KV.KVClient kv)
     {
-        int rate = Number("rate", 1000), count = rate * Number("seconds", 10);
-        ByteString value = ByteString.CopyFrom(new byte[Number("value-bytes", 128)]);
-        List<Task> open = [];
-        long began = Stopwatch.GetTimestamp();
+        int rate = GetOption("rate", 1000), count = rate * GetOption("seconds", 10);
+        ByteString value = ByteString.CopyFrom(new byte[GetOption("value-bytes", 128)]);
+        List<Task> pending = [];
+        long startedAt = Stopwatch.GetTimestamp();
         for (int number = 0; number < count; number++)
         {
-            double due = (number / (double)rate) - Stopwatch.GetElapsedTime(began).TotalSeconds;
+            double due = (number / (double)rate) - Stopwatch.GetElapsedTime(startedAt).TotalSeconds;
             if (due > 0.001)
                 await Task.Delay(TimeSpan.FromSeconds(due), TimeProvider.System);
-            open.Add(PutAsync(kv, Key(number % _watchers), value));
+            pending.Add(PutAsync(kv, Key(number % _watchers), value));
         }
 
-        await Task.WhenAll(open);
+        await Task.WhenAll(pending);
         return count;
     }
 
     private async Task PutAsync(KV.KVClient kv, ByteString key, ByteString value)
     {
-        long sent = Stopwatch.GetTimestamp();
+        long sentAt = Stopwatch.GetTimestamp();
         PutResponse reply = await kv.PutAsync(new PutRequest { Table = _table, Key = key, Value = value });
-        _puts[(long)reply.Header.Revision] = (sent, Stopwatch.GetTimestamp());
+        _puts[(long)reply.Header.Revision] = (sentAt, Stopwatch.GetTimestamp());
     }
 
     private void Print(int puts, long before, long after)
     {
         List<double> sinceRequest = [], sinceReply = [];
-        foreach ((long revision, long came) in _events)
+        foreach ((long revision, long receivedAt) in _events)
         {
-            (long sent, long acknowledged) = _puts[revision];
-            sinceRequest.Add(Stopwatch.GetElapsedTime(sent, came).TotalMilliseconds);
-            sinceReply.Add((came - acknowledged) * 1000.0 / Stopwatch.Frequency);
+            (long sentAt, long ackedAt) = _puts[revision];
+            sinceRequest.Add(Stopwatch.GetElapsedTime(sentAt, receivedAt).TotalMilliseconds);
+            sinceReply.Add((receivedAt - ackedAt) * 1000.0 / Stopwatch.Frequency);
         }
 
         Console.WriteLine(JsonSerializer.Serialize(new
@@ -142,13 +142,13 @@ internal sealed class WatchBenchmark
     private static object Percentiles(List<double> values)
     {
         values.Sort();
-        double At(double share) => values.Count == 0 ? double.NaN : Math.Round(values[(int)(share * (values.Count - 1))], 3);
+        double At(double quantile) => values.Count == 0 ? double.NaN : Math.Round(values[(int)(quantile * (values.Count - 1))], 3);
         return new { p50 = At(0.5), p99 = At(0.99), max = At(1) };
     }
 
-    private long Resident()
+    private long GetResidentBytes()
     {
-        if (Number("server-pid", 0) is not (> 0 and var id))
+        if (GetOption("server-pid", 0) is not (> 0 and var id))
             return 0;
         using Process process = Process.GetProcessById(id);
         return process.WorkingSet64;

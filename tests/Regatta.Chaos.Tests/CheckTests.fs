@@ -25,17 +25,22 @@ let private commands =
 
 let private states =
     commands
-    |> List.scan (fun state (_, command) -> Table.apply state command |> fst) (Observations.gather [] 1L [] []).First
+    |> List.scan (fun state (_, command) -> Table.apply state command |> fst) (Observations.create [] 1L [] []).InitialState
 
-let private call client began ended request outcome isOfSession =
-    { Observation = { Client = client; Request = request; Began = began; Ended = ended; Outcome = outcome }
+let private call client startedAt endedAt request outcome inSession =
+    { Observation =
+        { Client = client
+          Request = request
+          Began = startedAt
+          Ended = endedAt
+          Outcome = outcome }
       Kind = "test"
       Client = $"test {client}"
-      Place = { Site = 0; Node = 0 }
-      IsOfSession = isOfSession
+      NodeId = { Site = 0; Node = 0 }
+      InSession = inSession
       Staleness = None
-      MostStaleness = None
-      LeastRevision = 0L
+      StalenessLimit = None
+      SessionRevision = 0L
       Failure = "" }
 
 /// Each command is a client's call, followed by reads of the resulting states.
@@ -44,15 +49,15 @@ let private writes =
           let _, reply = Table.apply states[int revision - 1] command
           call 1 (revision * 100L) (revision * 100L + 50L) (Request.Write command) (Outcome.Answered reply) false ]
 
-let private read client moment revision range isOfSession =
-    let query = Query.Range(Client.everything range, RevisionFilter.None)
-    call client moment (moment + 10L) (Request.LocalRead query) (Outcome.Answered(Table.query states[revision] query)) isOfSession
+let private read client time revision range inSession =
+    let query = Query.Range(Client.rangeOp range, RevisionFilter.None)
+    call client time (time + 10L) (Request.LocalRead query) (Outcome.Answered(Table.query states[revision] query)) inSession
 
 let private reg = KeyRange.single (key "reg/01")
 
 let private watched =
     { Name = "watcher"
-      Had =
+      Received =
         [ for KeyValue(revision, effects) in (List.last states).Changelog.Records do
               for event in Effect.toEvents effects do
                   revision, event ]
@@ -60,25 +65,25 @@ let private watched =
 
 /// A watch that was told at a given time that the changelog starts at a revision. Two revisions are kept, and the third one was started at
 /// 300.
-let private leftBehind oldest told =
+let private compactedWatch oldest notifiedAt =
     { watched with
-        Had = List.filter (fun (revision, _) -> revision >= oldest) watched.Had
-        Gaps = [ { From = 1L; Until = oldest; Told = told } ] }
+        Received = List.filter (fun (revision, _) -> revision >= oldest) watched.Received
+        Gaps = [ { From = 1L; Until = oldest; ReportedAt = notifiedAt } ] }
 
-let private observations calls watched = Observations.gather commands 2L (List.sortBy _.Observation.Began (writes @ calls)) watched
+let private observations calls watched = Observations.create commands 2L (List.sortBy _.Observation.Began (writes @ calls)) watched
 
 let private findings observations =
-    Checks.witness observations
-    @ Checks.wishes observations
+    Checks.serializability observations
+    @ Checks.requestedBounds observations
     @ Checks.linearizability observations
     @ Checks.invariants observations
-    @ Checks.kept observations
+    @ Checks.retention observations
     @ Checks.watches observations
 
 let private checksOf calls watched = findings (observations calls watched) |> List.map _.Check |> List.distinct
-let private right = [ read 2 260L 2 reg true; read 2 600L 5 reg true; read 3 700L 5 Transactions.bankKeys false ]
+let private validReads = [ read 2 260L 2 reg true; read 2 600L 5 reg true; read 3 700L 5 Transactions.bankKeys false ]
 
-let private told (call: Recorded) (change: Response -> Response) =
+let private withResponse (call: RecordedCall) (change: Response -> Response) =
     match call.Observation.Outcome with
     | Outcome.Answered reply ->
         let reply = { reply with Response = change reply.Response }
@@ -86,65 +91,71 @@ let private told (call: Recorded) (change: Response -> Response) =
         { call with Observation = { call.Observation with Outcome = Outcome.Answered reply } }
     | _ -> failtest "it has no answer"
 
-let private bankTxn moment =
+let private bankTxn time =
     let gets = List.init Transactions.accounts (fun at -> Client.get (key $"bank/{at}"))
     let query = Query.Txn { Compares = []; Success = gets; Failure = [] }
-    call 3 moment (moment + 10L) (Request.LocalRead query) (Outcome.Answered(Table.query states[5] query)) false
+    call 3 time (time + 10L) (Request.LocalRead query) (Outcome.Answered(Table.query states[5] query)) false
 
 /// One account less.
-let private short call =
-    told call (function
+let private withoutOneAccount call =
+    withResponse call (function
         | Response.Range answer -> Response.Range { answer with Kvs = answer.Kvs.Tail; Count = answer.Count - 1L }
         | Response.Txn(succeeded, responses) ->
             Response.Txn(succeeded, Response.Range { Kvs = []; More = false; Count = 0L } :: responses.Tail)
         | other -> failtest $"{other} is no range")
 
-let private emptied call = told call (fun _ -> Response.Range { Kvs = []; More = false; Count = 0L })
+let private emptied call = withResponse call (fun _ -> Response.Range { Kvs = []; More = false; Count = 0L })
 
 let private cases =
-    [ "as it was", right, [ watched ], []
-      "a session that goes back", right @ [ read 2 800L 2 reg true ], [ watched ], [ "sessions" ]
+    [ "as it was", validReads, [ watched ], []
+      "a session that goes back", validReads @ [ read 2 800L 2 reg true ], [ watched ], [ "sessions" ]
       "one that is no session's may go back",
-      right @ [ read 4 800L 2 reg false; read 4 900L 5 reg false; read 4 950L 2 reg false ],
+      validReads @ [ read 4 800L 2 reg false; read 4 900L 5 reg false; read 4 950L 2 reg false ],
       [ watched ],
       []
       "an answer that says that it is fresher than it is",
-      right @ [ { read 4 800L 2 reg false with Staleness = Some 100L } ],
+      validReads @ [ { read 4 800L 2 reg false with Staleness = Some 100L } ],
       [ watched ],
       [ "staleness" ]
       "an answer that may be staler than was asked for",
-      right @ [ { read 4 900L 5 reg false with Staleness = Some 60_000L; MostStaleness = Some 50_000L } ],
+      validReads @ [ { read 4 900L 5 reg false with Staleness = Some 60_000L; StalenessLimit = Some 50_000L } ],
       [ watched ],
       [ "staleness" ]
       "an answer that does not say how stale it is, though a bound was asked for",
-      right @ [ { read 4 900L 5 reg false with MostStaleness = Some 50_000L } ],
+      validReads @ [ { read 4 900L 5 reg false with StalenessLimit = Some 50_000L } ],
       [ watched ],
       [ "staleness" ]
       "a bound that was kept",
-      right @ [ { read 4 900L 5 reg false with Staleness = Some 40_000L; MostStaleness = Some 50_000L } ],
+      validReads @ [ { read 4 900L 5 reg false with Staleness = Some 40_000L; StalenessLimit = Some 50_000L } ],
       [ watched ],
       []
       "a state from before another session's token",
-      right @ [ { read 4 900L 2 reg false with LeastRevision = 5L } ],
+      validReads @ [ { read 4 900L 2 reg false with SessionRevision = 5L } ],
       [ watched ],
       [ "sessions" ]
-      "a transaction that sees all accounts", right @ [ bankTxn 900L ], [ watched ], []
-      "one that does not see all the money", right @ [ short (bankTxn 900L) ], [ watched ], [ "strict serializability"; "invariants" ]
+      "a transaction that sees all accounts", validReads @ [ bankTxn 900L ], [ watched ], []
+      "one that does not see all the money",
+      validReads @ [ withoutOneAccount (bankTxn 900L) ],
+      [ watched ],
+      [ "strict serializability"; "invariants" ]
       "no account after the bank was opened",
-      right @ [ emptied (read 3 800L 5 Transactions.bankKeys false) ],
+      validReads @ [ emptied (read 3 800L 5 Transactions.bankKeys false) ],
       [ watched ],
       [ "strict serializability"; "invariants" ]
       "an account that is missing",
-      right @ [ short (read 3 800L 5 Transactions.bankKeys false) ],
+      validReads @ [ withoutOneAccount (read 3 800L 5 Transactions.bankKeys false) ],
       [ watched ],
       [ "strict serializability"; "invariants" ]
-      "an event that is missing", right, [ { watched with Had = List.removeAt 2 watched.Had } ], [ "watches" ]
-      "an event that came twice", right, [ { watched with Had = watched.Had @ [ List.last watched.Had ] } ], [ "watches" ]
-      "events of which a node had the history no more", right, [ leftBehind 2L 360L ], []
-      "events that a node should still have had", right, [ leftBehind 2L 250L ], [ "watches" ]
-      "and more of them than it may have given up by then", right, [ leftBehind 3L 360L ], [ "watches" ]
+      "an event that is missing", validReads, [ { watched with Received = List.removeAt 2 watched.Received } ], [ "watches" ]
+      "an event that came twice",
+      validReads,
+      [ { watched with Received = watched.Received @ [ List.last watched.Received ] } ],
+      [ "watches" ]
+      "events of which a node had the history no more", validReads, [ compactedWatch 2L 360L ], []
+      "events that a node should still have had", validReads, [ compactedWatch 2L 250L ], [ "watches" ]
+      "and more of them than it may have given up by then", validReads, [ compactedWatch 3L 360L ], [ "watches" ]
       "a linearizable read of an older state",
-      right
+      validReads
       @ [ (let old = read 5 800L 2 reg false in { old with Observation = { old.Observation with Request = Client.read reg } }) ],
       [ watched ],
       [ "strict serializability"; "linearizability per key" ] ]
@@ -155,10 +166,10 @@ let private leased promise =
         [ 1L, put "lease/1" "#9.1"
           2L, Command.Delete { Range = KeyRange.single (key "lease/1"); PrevKv = false; Count = false } ]
 
-    let observed = Observations.gather commands 1L [] []
+    let observed = Observations.create commands 1L [] []
     let range = KeyRange.single (key "reg/01")
-    let query = Query.Range(Client.everything range, RevisionFilter.None)
-    let seen = call 1 140L 150L (Request.LocalRead query) (Outcome.Answered(Table.query observed.Last query)) false
+    let query = Query.Range(Client.rangeOp range, RevisionFilter.None)
+    let seen = call 1 140L 150L (Request.LocalRead query) (Outcome.Answered(Table.query observed.FinalState query)) false
     Checks.leases { observed with Calls = seen :: observed.Calls; Promises = [ promise ] }
 
 let private leases =
@@ -171,7 +182,7 @@ let private leases =
           testCase name (fun () -> Expect.equal (leased promise).Length expected "findings")
       testCase "an earlier holder of a lock that writes after a later one" (fun () ->
           let write number at = at, put "guarded/lock/1" $"{number}#1.{at}"
-          let findings locks = Checks.leases (Observations.gather (List.mapi (fun at lock -> write lock (int64 at + 1L)) locks) 1L [] [])
+          let findings locks = Checks.leases (Observations.create (List.mapi (fun at lock -> write lock (int64 at + 1L)) locks) 1L [] [])
           Expect.isEmpty (findings [ 3; 3; 7; 10 ]) "in order"
           Expect.equal (findings [ 3; 7; 3; 10 ]).Length 1 "one too late") ]
 
@@ -183,25 +194,28 @@ let tests =
               testCase name (fun () -> Expect.equal (checksOf calls watched) expected "the checks that find something")
           testCase "an acknowledged write that is missing from the history" (fun () ->
               let lost =
-                  { observations right [ watched ] with
-                      Records = (observations right []).Records |> List.truncate 4 }
+                  { observations validReads [ watched ] with
+                      Records = (observations validReads []).Records |> List.truncate 4 }
 
-              Expect.contains (Checks.witness lost |> List.map _.Why) "an acknowledged write is not in the table's history" "it is found")
+              Expect.contains
+                  (Checks.serializability lost |> List.map _.Why)
+                  "an acknowledged write is not in the table's history"
+                  "it is found")
           testCase "a change without a request is reported with the writes to its keys" (fun () ->
               let doubled =
                   { observations [] [] with
                       Calls = writes |> List.filter (fun call -> call.Observation.Began <> 500L) }
 
-              let finding = Checks.witness doubled |> List.exactlyOne
+              let finding = Checks.serializability doubled |> List.exactlyOne
               Expect.stringStarts finding.Why "revision 5 did what nobody had asked for" "it is found"
               Expect.equal (finding.Core |> List.map _.Observation.Began) [ 200L; 400L ] "its key's writes")
           testCase "a list that has an element twice" (fun () ->
-              let twice = Observations.gather [ 1L, put "list/1" "1.1,2.1,1.1" ] 1L [] []
+              let twice = Observations.create [ 1L, put "list/1" "1.1,2.1,1.1" ] 1L [] []
               Expect.equal (Checks.invariants twice |> List.map _.Why) [ "the list list/1 has an element twice" ] "it is found")
           testCase "a list that had an element twice and was then reset" (fun () ->
-              let twice = Observations.gather [ 1L, put "list/1" "1.1,2.1,1.1"; 2L, put "list/1" "3.1" ] 1L [] []
+              let twice = Observations.create [ 1L, put "list/1" "1.1,2.1,1.1"; 2L, put "list/1" "3.1" ] 1L [] []
               Expect.equal (Checks.invariants twice |> List.map _.Why) [ "the list list/1 has an element twice" ] "it is found")
           testCase "a failing history is reduced to the calls in question and a few others" (fun () ->
-              let finding = findings (observations (right @ [ read 2 800L 2 reg true ]) [ watched ]) |> List.exactlyOne
+              let finding = findings (observations (validReads @ [ read 2 800L 2 reg true ]) [ watched ]) |> List.exactlyOne
               Expect.isLessThanOrEqual finding.Core.Length 12 "calls"
               Expect.contains (finding.Core |> List.map _.Observation.Began) 800L "the read that goes back") ]

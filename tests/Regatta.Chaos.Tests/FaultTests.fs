@@ -23,10 +23,10 @@ let private catalogue =
           let listed = File.ReadAllText(Path.Combine(Build.repository, "chaos", "README.md"))
 
           for nemesis in Nemeses.all do
-              Expect.stringContains listed $"| `{nemesis.Name}` | {nemesis.What} |" "its row"
+              Expect.stringContains listed $"| `{nemesis.Name}` | {nemesis.Description} |" "its row"
 
           for workload in Workloads.all do
-              Expect.stringContains listed $"| `{workload.Name}` | {workload.What} |" "its row")
+              Expect.stringContains listed $"| `{workload.Name}` | {workload.Description} |" "its row")
       testCase "faults are selected by name, by the beginning of a name, or all" (fun () ->
           let selected text = Nemeses.select text |> Result.map names
 
@@ -55,14 +55,14 @@ let private alerts =
                           Expect.stringContains rules $"- alert: {alert}\n" "the rule"
 
                       String.Join((if expected.IsFiresAll then " and " else " or "), code alerts)
-                  | MayFire(alerts, why) -> $"""none, or {String.Join(" or ", code alerts)}. {why}"""
-                  | Silent why -> $"none. {why}"
-                  | LeftOut why -> $"not checked. {why}"
+                  | MayFire(alerts, reason) -> $"""none, or {String.Join(" or ", code alerts)}. {reason}"""
+                  | Silent reason -> $"none. {reason}"
+                  | Skipped reason -> $"not checked. {reason}"
 
               Expect.stringContains readme $"""| {alert} | {String.Join(", ", code nemeses)} |""" "its row")
       testCase "rules are made faster by dividing `for:` and the ranges of expressions, and nothing else" (fun () ->
           Expect.equal
-              (FasterRules.divide 10.0 "expr: rate(x[5m]) > 10 and y > 3600\nfor: 3m\nsummary: for 15m")
+              (FasterRules.speedUp 10.0 "expr: rate(x[5m]) > 10 and y > 3600\nfor: 3m\nsummary: for 15m")
               "expr: rate(x[30000ms]) > 10 and y > 3600\nfor: 18000ms\nsummary: for 15m"
               "the rules") ]
 
@@ -81,17 +81,17 @@ let private decks =
               Expect.equal (List.sort round) (List.sort (names kinds)) "all of them before one comes again") ]
 
 /// A fake node: a shell that prints something and exits. Returns the findings about its exits.
-let private ends saying (prepare: Host -> unit) times =
+let private findingsAfterExit output (prepare: Host -> unit) times =
     task {
         let journal = Journal(RunClock(), ignore)
 
         let start () =
-            { Prefix = [ "sh"; "-c"; $"echo '{saying}'; exit 1" ]
+            { Prefix = [ "sh"; "-c"; $"echo '{output}'; exit 1" ]
               Regatta = Build.regatta
               Arguments = []
               Rest = 0 }
 
-        use host = new Host({ Site = 0; Node = 0 }, Shared(new Scratch()), start, 0, journal)
+        use host = new Host({ Site = 0; Node = 0 }, Shared(new TempDirectory()), start, 0, journal)
         let mutable ended = 0
 
         for time in 1..times do
@@ -99,63 +99,68 @@ let private ends saying (prepare: Host -> unit) times =
 
             if time = 1 then prepare host
 
-            let! did = host.Ends(TimeSpan.FromSeconds 60.0)
+            let! hasExited = host.WaitForExit(TimeSpan.FromSeconds 60.0)
 
-            if did then ended <- ended + 1
+            if hasExited then ended <- ended + 1
 
         Expect.equal ended times "it ended"
         return journal.Findings
     }
 
 let private endings =
-    let finds name saying prepare times (expected: string list) =
+    let findingsCase name output prepare times (expected: string list) =
         testCaseAsync
             name
             (async {
-                let! found = Async.AwaitTask(ends saying prepare times)
+                let! found = Async.AwaitTask(findingsAfterExit output prepare times)
                 Expect.equal found.Length expected.Length "findings"
 
                 for finding, part in List.zip found expected do
                     Expect.stringContains finding part "why"
             })
 
-    [ finds "a node that ends by itself is a finding" "No space left" ignore 1 [ "nothing had been done to it that ends nodes" ]
-      finds "it is none when a fault may end it and it says so" "No space left" (fun host -> host.MayEnd "no space left") 1 []
-      finds "nor if it says so in its own words" "probably no space left: 0 bytes are free" (fun host -> host.MayEnd "no space left") 1 []
-      finds
+    [ findingsCase "a node that ends by itself is a finding" "No space left" ignore 1 [ "nothing had been done to it that ends nodes" ]
+      findingsCase "it is none when a fault may end it and it says so" "No space left" (fun host -> host.AllowExit "no space left") 1 []
+      findingsCase
+          "nor if it says so in its own words"
+          "probably no space left: 0 bytes are free"
+          (fun host -> host.AllowExit "no space left")
+          1
+          []
+      findingsCase
           "it is one when it says something else"
           "a crash"
-          (fun host -> host.MayEnd "No space left")
+          (fun host -> host.AllowExit "No space left")
           1
           [ "did not say \"No space left\"" ]
-      finds
+      findingsCase
           "it is one when it says that it has made a mistake, though a fault may end it"
           "Put failed with an internal error: please report this. No space left"
-          (fun host -> host.MayEnd "No space left")
+          (fun host -> host.AllowExit "No space left")
           1
           [ "leader-1 says that it has made a mistake: Put failed" ]
-      finds
+      findingsCase
           "it is one when it ends again after its next start"
           "No space left"
-          (fun host -> host.MayEnd "No space left")
+          (fun host -> host.AllowExit "No space left")
           2
           [ "nothing had been done to it that ends nodes" ] ]
 
 /// A fake node: a shell without a handler for SIGTERM. Returns the findings after a stop.
-let private asked saying =
+let private findingsAfterStop output =
     task {
         let journal = Journal(RunClock(), ignore)
 
         let start () =
-            { Prefix = [ "sh"; "-c"; $"%s{saying}exec sleep 600" ]
+            { Prefix = [ "sh"; "-c"; $"%s{output}exec sleep 600" ]
               Regatta = Build.regatta
               Arguments = []
               Rest = 0 }
 
-        use host = new Host({ Site = 0; Node = 0 }, Shared(new Scratch()), start, 0, journal)
+        use host = new Host({ Site = 0; Node = 0 }, Shared(new TempDirectory()), start, 0, journal)
         host.Start()
 
-        if saying <> "" then
+        if output <> "" then
             while not (host.Process.Value.Output.Contains "begun") do
                 do! Task.Yield()
 
@@ -167,18 +172,18 @@ let private terminations =
     [ testCaseAsync
           "a node that is stopped before it has started may end with any exit code"
           (async {
-              let! found = Async.AwaitTask(asked "")
+              let! found = Async.AwaitTask(findingsAfterStop "")
               Expect.isEmpty found "it had no time to listen"
           })
       testCaseAsync
           "a node that is stopped after it has started must end with exit code 0"
           (async {
-              let! found = Async.AwaitTask(asked "echo begun; ")
+              let! found = Async.AwaitTask(findingsAfterStop "echo begun; ")
               Expect.stringStarts (List.exactlyOne found) "leader-1 ended with exit code 143" "it did not"
           }) ]
 
 /// Whether a connection is possible.
-let private reaches (port: int) =
+let private canConnect (port: int) =
     task {
         use client = new TcpClient()
 
@@ -204,9 +209,9 @@ let private links =
                           use! links = Links.Open(server.Url, [ link, ports.Base, (upstream.LocalEndpoint :?> IPEndPoint).Port ])
                           let seen = ResizeArray()
 
-                          for change in [ links.Cut; links.Cut; links.Mend; links.Mend ] do
+                          for change in [ links.Cut; links.Cut; links.Restore; links.Restore ] do
                               do! change link
-                              let! open' = reaches (links.Port link)
+                              let! open' = canConnect (links.Port link)
                               seen.Add open'
 
                           Expect.equal (List.ofSeq seen) [ false; false; false; true ] "after each change"
@@ -217,13 +222,13 @@ let private links =
 let private temporary =
     [ testCase "temporary tables exist exactly if the last acknowledged call created them" (fun () ->
           let temporary = TemporaryTables()
-          let created, deleted, doubtful = temporary.Next(), temporary.Next(), temporary.Next()
-          temporary.Note(created, There 0L)
-          temporary.Note(created, There 5L)
-          temporary.Note(deleted, There 5L)
-          temporary.Note(deleted, Gone)
-          temporary.Note(doubtful, Unsure)
-          let contradictions tables = (temporary.Contradictions(Map tables)).Length
+          let created, deleted, doubtful = temporary.NextName(), temporary.NextName(), temporary.NextName()
+          temporary.Expect(created, Present 0L)
+          temporary.Expect(created, Present 5L)
+          temporary.Expect(deleted, Present 5L)
+          temporary.Expect(deleted, Absent)
+          temporary.Expect(doubtful, Indeterminate)
+          let contradictions tables = (temporary.FindMismatches(Map tables)).Length
           Expect.equal (contradictions [ created, 5L ]) 0 "as it should be"
           Expect.equal (contradictions [ created, 6L; doubtful, 1L; "another", 1L ]) 0 "nothing is known of these"
           Expect.equal (contradictions []) 1 "one that was created is gone"

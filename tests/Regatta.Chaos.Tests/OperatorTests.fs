@@ -5,17 +5,17 @@ open Expecto
 open Regatta.Chaos.Operators
 open Regatta.Chaos.Report
 
-let private table = Layout.kept
+let private table = Layout.permanentTable
 
 /// Events one after the other. The one with index i lasts from 10 i to 10 i + 5.
 let private history (events: Event list) : Entry list =
     events
     |> List.mapi (fun index event ->
-        { By = $"client {index}"
+        { Actor = $"client {index}"
           During = { Began = int64 index * 10L; Ended = int64 index * 10L + 5L }
           Event = event })
 
-let private listing revision pairs : Listing = { Revision = revision; Content = Map((Layout.anchor, "always") :: pairs) }
+let private listing revision pairs : Listing = { Revision = revision; Content = Map((Layout.anchorKey, "always") :: pairs) }
 let private empty: Listing = { Revision = 0L; Content = Map.empty }
 let private listed revision value = Listed(table, listing revision [ "k/a", value ])
 let private written revision value = Written(table, revision, "k/a", value)
@@ -23,17 +23,17 @@ let private locked fence = Locked(table, fence)
 let private used isAccepted = TokenUsed(1, "guest", isAccepted)
 let private undid since value = Verified(Undid(table, since, Some(listing 9L [ "k/a", value ])))
 
-let private failing (entries: Entry list) = HistoryChecks.findings entries |> List.map fst
+let private failedChecks (entries: Entry list) = HistoryChecks.findings entries |> List.map fst
 
 let private passes name events =
     testCase $"{name}: no finding" (fun () -> Expect.isEmpty (HistoryChecks.findings (history events)) "findings")
 
 let private fails check name events =
-    testCase $"{name}: the check of {check} fails" (fun () -> Expect.equal (failing (history events)) [ check ] "failed checks")
+    testCase $"{name}: the check of {check} fails" (fun () -> Expect.equal (failedChecks (history events)) [ check ] "failed checks")
 
 let private checks =
     [ passes "lists and writes that agree" [ written 3L "x"; listed 3L "x"; listed 3L "x"; written 4L "y"; listed 4L "y" ]
-      passes "one revision in two tables" [ listed 3L "x"; Listed(Layout.recreated, listing 3L []) ]
+      passes "one revision in two tables" [ listed 3L "x"; Listed(Layout.recreatedTable, listing 3L []) ]
       fails "revisions" "two lists of one revision that differ" [ listed 3L "x"; listed 3L "y" ]
       fails "revisions" "two writes with one revision, also while two sites lead" [ Split; written 3L "x"; written 3L "y" ]
       fails "revisions" "a list that lacks the write of its revision" [ listed 3L "y"; written 3L "x" ]
@@ -43,7 +43,7 @@ let private checks =
       fails "caches" "a cache that lacks a key in the end" [ CacheAtEnd(table, Some(listing 3L []), listing 4L [ "k/a", "x" ]) ]
       fails "caches" "a cache without a list in the end" [ CacheAtEnd(table, None, listing 4L []) ]
 
-      passes "fencing numbers that grow in each table" [ locked 4L; locked 9L; Locked(Layout.recreated, 2L) ]
+      passes "fencing numbers that grow in each table" [ locked 4L; locked 9L; Locked(Layout.recreatedTable, 2L) ]
       passes "a fencing number that falls while two sites lead" [ locked 9L; Split; locked 4L; Met; locked 10L ]
       fails "fences" "a fencing number that falls" [ locked 9L; locked 4L ]
       fails "fences" "a write below an earlier fencing number" [ locked 9L; written 4L "x" ]
@@ -51,14 +51,14 @@ let private checks =
       fails "fences" "a fencing number below the former leader site's after they met" [ Split; locked 9L; Met; locked 4L ]
       testCase "concurrent locks may have their fencing numbers in any order" (fun () ->
           let concurrent = [ for entry in history [ locked 9L; locked 4L ] -> { entry with During = { Began = 0L; Ended = 5L } } ]
-          Expect.isEmpty (failing concurrent) "failed checks")
+          Expect.isEmpty (failedChecks concurrent) "failed checks")
 
       passes "a session whose write was reverted" [ SessionRead(table, 0L, true); Reverted table; SessionRead(table, 0L, false) ]
       passes "a session that misses its write from while two sites led" [ Split; Met; SessionRead(table, 8L, false) ]
       fails "sessions" "a session that misses its write from before two sites led" [ Met; Split; SessionRead(table, 0L, false) ]
       fails "sessions" "a session that misses its write from after a revert" [ Reverted table; SessionRead(table, 8L, false) ]
 
-      passes "an empty list of a table that was created again" [ Listed(Layout.recreated, empty) ]
+      passes "an empty list of a table that was created again" [ Listed(Layout.recreatedTable, empty) ]
       fails "empty answers" "an empty list of a table that was never empty" [ Listed(table, empty) ]
       fails "empty answers" "a cache that was emptied" [ Cached(table, empty) ]
 
@@ -91,16 +91,16 @@ let private runs =
                 used true
                 Ran(0, "") ]
 
-          let lacks events = HistoryChecks.lacks (history (Ran(1, "refused") :: List.collect (List.replicate 20) events))
-          Expect.isEmpty (lacks kinds) "with all kinds"
+          let coverageGaps events = HistoryChecks.coverageGaps (history (Ran(1, "refused") :: List.collect (List.replicate 20) events))
+          Expect.isEmpty (coverageGaps kinds) "with all kinds"
 
           for kind in kinds do
-              Expect.hasLength (lacks (List.except [ kind ] kinds)) 1 $"without {kind}")
+              Expect.hasLength (coverageGaps (List.except [ kind ] kinds)) 1 $"without {kind}")
 
       testCase "void sequences do not count, and a run that ends early is void" (fun () ->
           let after verdicts =
               let tally = List.fold Sequences.Tally.add (Sequences.Tally.from 7) verdicts
-              Sequences.Tally.goesOn 2 tally, Sequences.Tally.verdict 2 tally, tally.NextSeed
+              Sequences.Tally.shouldContinue 2 tally, Sequences.Tally.verdict 2 tally, tally.NextSeed
 
           Expect.equal (after [ Passed; Void ]) (true, Void, 9) "one of two"
           Expect.equal (after [ Void; Void; Passed; Void; Passed ]) (false, Passed, 12) "two of two"

@@ -21,13 +21,13 @@ let tests =
 
           testCase "every bug of the nodes has a patch, faults that exist, and a row in docs/design/planted-bugs.md" (fun () ->
               let names = patches "chaos/planted-bugs.d" |> List.map _.Name.Replace(".patch", "")
-              Expect.equal (List.sort Planted.known) (List.sort names) "names of bugs and of patches"
+              Expect.equal (List.sort Planted.allNames) (List.sort names) "names of bugs and of patches"
               let page = File.ReadAllText(path "docs/design/planted-bugs.md")
 
               for name, nemeses in Planted.all do
                   Expect.isOk (Nemeses.select (List.ofArray (nemeses.Split ','))) name
 
-              for name in Planted.known do
+              for name in Planted.allNames do
                   Expect.stringContains page $"| `{name}` |" "docs/design/planted-bugs.md")
 
           testCase "planted bugs are selected by name, or all; an unknown name is refused" (fun () ->
@@ -35,7 +35,7 @@ let tests =
               Expect.equal (selected [ "torn-iteration" ]) (Ok [ "torn-iteration" ]) "one"
               Expect.equal (selected [ "all" ]) (Ok(List.map fst Planted.all)) "all"
               Expect.equal (selected [ "revocation-given-up" ]) (Ok []) "one of operators has no faults"
-              Expect.hasLength (Planted.selectOfOperators [ "revocation-given-up"; "torn-iteration" ]) 1 "one of operators"
+              Expect.hasLength (Planted.selectOperatorBugs [ "revocation-given-up"; "torn-iteration" ]) 1 "one of operators"
               Expect.isError (selected [ "torn-iteration"; "no-such-bug" ]) "an unknown name"
               Expect.isError (selected []) "no name")
 

@@ -73,8 +73,8 @@ let private call =
         let! what = texts
         let! answer = texts
         let! outcome = outcome
-        let! began = seconds
-        let! ended = until began
+        let! startedAt = seconds
+        let! ended = until startedAt
 
         return
             { Client = client
@@ -83,7 +83,7 @@ let private call =
               What = what
               Answer = answer
               Outcome = outcome
-              Began = began
+              Began = startedAt
               Ended = ended }
     }
 
@@ -100,17 +100,17 @@ let private check =
     gen {
         let! name = texts
         let! verdict = verdict
-        let! looked = texts
+        let! examined = texts
         let! found = few texts
-        return { Name = name; Verdict = verdict; Looked = looked; Found = found }
+        return { Name = name; Verdict = verdict; Looked = examined; Found = found }
     }
 
 let private failure =
     gen {
         let! check = texts
-        let! why = texts
+        let! reason = texts
         let! core = few call
-        return { Check = check; Why = why; Core = core }
+        return { Check = check; Why = reason; Core = core }
     }
 
 let private count =
@@ -124,7 +124,7 @@ let private count =
 let record =
     gen {
         let! verdict = verdict
-        let! why = texts
+        let! reason = texts
         let! command = texts
         let! seed = numbers
         let! planted = Gen.optionOf texts
@@ -140,11 +140,11 @@ let record =
 
         return
             { Verdict = verdict
-              Why = why
+              Why = reason
               Command = command
               Seed = seed
               Commit = "b98182f"
-              Machine = why
+              Machine = reason
               Started = DateTimeOffset(2026, 11, 3, 7, 30, 0, TimeSpan.FromHours 1.0).AddSeconds(float seed)
               Length = 120.0
               Sites = sites
@@ -208,7 +208,7 @@ let hour: RunRecord =
     let kinds = [ for kind in 1..12 -> $"kind of operation {kind}" ]
 
     let call index =
-        let began = float index * 0.18
+        let startedAt = float index * 0.18
 
         { Client = $"client {index % 48}"
           Node = $"leader site, node {index % 3 + 1}"
@@ -216,8 +216,8 @@ let hour: RunRecord =
           What = $"put table-{index % 4}/key-{random.Next 10000} = value-{index}"
           Answer = $"revision {index * 31}"
           Outcome = if index % 50 = 0 then Unknown else Answered
-          Began = began
-          Ended = began + random.NextDouble() / 20.0 }
+          Began = startedAt
+          Ended = startedAt + random.NextDouble() / 20.0 }
 
     let second at kind =
         { At = at

@@ -7,8 +7,8 @@ open Regatta.Chaos.Operators
 open Regatta.Chaos.Releases
 
 let private at (time: int) : Period = { Began = int64 time * 10L; Ended = int64 time * 10L + 1L }
-let private did time act = { Act = act; Time = at time; IsAcknowledged = true }
-let private tried time act = { did time act with IsAcknowledged = false }
+let private acknowledged time act = { Act = act; Time = at time; IsAcknowledged = true }
+let private unacknowledged time act = { acknowledged time act with IsAcknowledged = false }
 let private release number : Release = { Number = number; Version = number }
 let private listing ring nth version : Listing = { Revision = int64 (64 * nth + 2 * (ring + 1)); Content = Flags.content version }
 
@@ -26,11 +26,11 @@ let private read source time ring nth version : Reading =
 let private local = read LocalRead
 let private latest = read GlobalRead
 let private inSession (reading: Reading) = { reading with Session = Some 1 }
-let private start = did 1 (Admitted(release 1, 0))
-let private abort = did 2 (Aborted(release 1))
+let private start = acknowledged 1 (Admitted(release 1, 0))
+let private abort = acknowledged 2 (Aborted(release 1))
 let private rollback = Admitted({ Number = 2; Version = 0 }, 0)
-let private force = did 5 (SitePromoted(1, true))
-let private completed = [ start; did 2 (Completed(release 1)) ]
+let private force = acknowledged 5 (SitePromoted(1, true))
+let private completed = [ start; acknowledged 2 (Completed(release 1)) ]
 
 let private case name expected actions readings =
     testCase name (fun () ->
@@ -44,19 +44,19 @@ let private confined =
     [ finds "a draft" "confined" [ start ] [ local 2 0 2 5 ]
       finds "half a release" "confined" [ start ] [ { local 2 0 2 1 with Reading.Listing.Content = Map [ Flags.versionKey, "1" ] } ]
       finds "a replaced release that returns" "confined" completed [ latest 3 0 2 1; local 5 0 3 0 ]
-      allows "a rollback" (completed @ [ did 4 rollback ]) [ latest 3 0 2 1; local 5 0 3 0 ]
-      allows "an unacknowledged start that takes effect late" [ tried 1 start.Act ] [ latest 2 0 1 0; latest 3 0 2 1 ] ]
+      allows "a rollback" (completed @ [ acknowledged 4 rollback ]) [ latest 3 0 2 1; local 5 0 3 0 ]
+      allows "an unacknowledged start that takes effect late" [ unacknowledged 1 start.Act ] [ latest 2 0 1 0; latest 3 0 2 1 ] ]
 
 let private inOrder =
     [ finds "a bake that ends early" "in order" [ start ] [ local 2 1 2 1 ]
       allows "the next ring after the bake time" [ start ] [ local 20 1 2 1 ]
-      finds "a paused release that moves on" "in order" [ start; did 2 (Paused(release 1, 0)) ] [ local 20 1 2 1 ]
-      allows "a rollback that moves on by itself" (completed @ [ did 4 rollback ]) [ latest 5 2 3 0 ]
-      finds "a skipped ring" "in order" [ tried 1 start.Act ] [ local 20 1 2 1; latest 21 0 1 0 ] ]
+      finds "a paused release that moves on" "in order" [ start; acknowledged 2 (Paused(release 1, 0)) ] [ local 20 1 2 1 ]
+      allows "a rollback that moves on by itself" (completed @ [ acknowledged 4 rollback ]) [ latest 5 2 3 0 ]
+      finds "a skipped ring" "in order" [ unacknowledged 1 start.Act ] [ local 20 1 2 1; latest 21 0 1 0 ] ]
 
 let private contained =
     [ finds "a release that survives its abort" "contained" [ start; abort ] [ latest 3 0 2 1 ]
-      allows "an unacknowledged abort without effect" [ start; tried 2 abort.Act ] [ latest 3 0 2 1 ]
+      allows "an unacknowledged abort without effect" [ start; unacknowledged 2 abort.Act ] [ latest 3 0 2 1 ]
       allows "an aborted release at a lagging site" [ start; abort ] [ latest 3 0 3 0; local 4 0 2 1 ]
       finds "a replay to a watch" "contained" [ start; abort ] [ latest 3 0 3 0; local 4 0 3 0; read (Watched(listing 0 1 0)) 5 0 2 1 ]
       allows "an abort that a forced promotion loses" [ start; abort; force ] [ latest 3 0 3 0; latest 6 0 9 1 ]
@@ -64,8 +64,8 @@ let private contained =
 
 let private withinRing =
     [ finds "a lost start" "durability" [ start ] [ latest 2 0 1 0 ]
-      finds "a lost rollback" "durability" (completed @ [ did 4 rollback ]) [ latest 5 0 2 1 ]
-      finds "a lost hotfix" "durability" [ did 1 (Hotfixed 1) ] [ latest 2 0 1 0 ]
+      finds "a lost rollback" "durability" (completed @ [ acknowledged 4 rollback ]) [ latest 5 0 2 1 ]
+      finds "a lost hotfix" "durability" [ acknowledged 1 (Hotfixed 1) ] [ latest 2 0 1 0 ]
       finds "two contents of one revision" "revisions" [ start ] [ local 2 0 2 0; local 3 0 2 1 ]
       finds "a stale read" "site reads" [] [ local 1 0 2 0; read SiteRead 2 0 1 0 ]
       finds "a stale read" "global reads" [] [ local 1 0 2 0; latest 2 0 1 0 ]
@@ -78,6 +78,6 @@ let private runs =
     [ testCase "90 consecutive seeds cover every step, fault and timing" (fun () ->
           Expect.hasLength ([ 7..96 ] |> List.collect Scenario.ofSeed |> List.distinct) (10 * 6 * 3) "episodes")
       testCase "a run without readers is void" (fun () ->
-          Expect.isNonEmpty (ReleaseChecks.gaps { Bake = TimeSpan.Zero; Actions = [ start; abort ]; Readings = [] }) "gaps") ]
+          Expect.isNonEmpty (ReleaseChecks.coverageGaps { Bake = TimeSpan.Zero; Actions = [ start; abort ]; Readings = [] }) "gaps") ]
 
 let tests = testList "releases" (confined @ inOrder @ contained @ withinRing @ runs)

@@ -25,7 +25,7 @@ let private page record =
 
 let private property name body = Property.test name 60 Records.record (fun _ -> Seq.empty) body
 
-let private count (part: string) (whole: string) = whole.Split(part).Length - 1
+let private count (part: string) (text: string) = text.Split(part).Length - 1
 
 let private data (page: string) =
     let block = Regex.Match(page, "<script id=\"data\" type=\"application/json\">(.*?)</script>", RegexOptions.Singleline)
@@ -33,7 +33,7 @@ let private data (page: string) =
 
 /// The rows of a part of the page's data, each as its values' JSON; the columns in `texts` as the text they refer to.
 let private rows (data: JsonElement) (part: string) texts =
-    let text (place: JsonElement) = (data.GetProperty "texts").Item(place.GetInt32()).GetString() |> string
+    let text (index: JsonElement) = (data.GetProperty "texts").Item(index.GetInt32()).GetString() |> string
     let value column (value: JsonElement) = if List.contains column texts then text value else value.GetRawText()
 
     [ for row in (data.GetProperty part).EnumerateArray() -> [ for column, cell in Seq.indexed (row.EnumerateArray()) -> value column cell ] ]
@@ -54,7 +54,7 @@ let private foreignJson =
                 Expect.throwsT<JsonException> (fun () -> RunRecord.read path |> ignore) text))
 
 /// Replaces a text with letters and digits of the same length, so that the layout is kept and nothing can be mistaken for a tag.
-let private harmless =
+let private sanitize =
     String.map (fun letter -> if Char.IsAsciiLetterOrDigit letter || Char.IsSurrogate letter then letter else 'x')
 
 let private escaped =
@@ -63,7 +63,7 @@ let private escaped =
 
         let tags (page: string) = Regex.Matches(page, "<[^>]*>") |> Seq.map (fun tag -> withoutValues tag.Value) |> Seq.sort |> List.ofSeq
 
-        Expect.equal (record |> page |> tags) (record |> Records.mapTexts harmless |> page |> tags) "the tags")
+        Expect.equal (record |> page |> tags) (record |> Records.mapTexts sanitize |> page |> tags) "the tags")
 
 let private faultsThere =
     property "every fault is in the page's data" (fun record ->

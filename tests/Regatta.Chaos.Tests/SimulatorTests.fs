@@ -59,10 +59,10 @@ let private exemptsOnlyWithoutWitnesses () =
     Expect.equal (exempts "promotions", exempts "witnesses") (true, false) "exemptions without and with witnesses"
 
 let private resumes () =
-    use scratch = new Scratch()
-    let options = [ "--progress"; scratch.Sub "progress.jsonl" ] @ plan "older-disks"
+    use scratch = new TempDirectory()
+    let options = [ "--progress"; scratch.PathOf "progress.jsonl" ] @ plan "older-disks"
     seeds 1 2 options |> ignore
-    File.AppendAllText(scratch.Sub "progress.jsonl", "\n{\"Seed\":3,")
+    File.AppendAllText(scratch.PathOf "progress.jsonl", "\n{\"Seed\":3,")
     let output = seeds 1 3 options
     Expect.hasLength (traces output) 1 "the runs of the second part"
     Expect.stringContains output "3 advice followed" "the states of both parts"
@@ -70,8 +70,8 @@ let private resumes () =
 
 let private followsSpecification () =
     Tlc.skipIfMissing ()
-    use scratch = new Scratch()
-    let observed = scratch.Sub "Runs.tla"
+    use scratch = new TempDirectory()
+    let observed = scratch.PathOf "Runs.tla"
     seeds 1 20 [ "--epochs"; observed; "--having"; "Promote,Force,Failover" ] |> ignore
 
     let check () =
@@ -82,10 +82,10 @@ let private followsSpecification () =
     Expect.stringContains (check ()) "Deadlock reached" "a trace in which a follower site appoints itself"
 
 let private shrinks () =
-    use scratch = new Scratch()
+    use scratch = new TempDirectory()
     let output = simulate ([ "--until"; "restored Directories"; "--output"; scratch.Path ] @ plan "older-disks")
     Expect.isMatch output "shrunk from 4 steps to 2:" "the steps"
-    Expect.stringContains (File.ReadAllText(scratch.Sub "seed-1.html")) "RestoreDisks" "the report"
+    Expect.stringContains (File.ReadAllText(scratch.PathOf "seed-1.html")) "RestoreDisks" "the report"
     let replayed = simulate (List.ofArray (Regex.Match(output, "--plan .* --logs").Value.Split ' '))
     Expect.equal (traces replayed) (traces output).Tail "the printed command repeats the shrunk run"
 

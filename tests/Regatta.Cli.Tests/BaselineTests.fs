@@ -11,7 +11,7 @@ open Regatta.Node.Options
 open Regatta.Testing
 
 /// One line for each thing that a command accepts, so that accepting less removes a line.
-let rec private accepted (path: string) (inherited: Option list) (command: Command) =
+let rec private acceptedSyntax (path: string) (inherited: Option list) (command: Command) =
     let options = inherited @ List.ofSeq command.Options
 
     [ for alias in command.Aliases do
@@ -19,8 +19,8 @@ let rec private accepted (path: string) (inherited: Option list) (command: Comma
 
       if command :? RootCommand || not (isNull command.Action) then
           let required = options |> List.filter _.Required |> List.map _.Name |> List.sort
-          let least = command.Arguments |> Seq.sumBy _.Arity.MinimumNumberOfValues
-          String.concat " " ($"{path}: requires {least} arguments" :: required)
+          let minArguments = command.Arguments |> Seq.sumBy _.Arity.MinimumNumberOfValues
+          String.concat " " ($"{path}: requires {minArguments} arguments" :: required)
 
           for index, argument in Seq.indexed command.Arguments do
               $"{path}: argument {index + 1} is {argument.Name}"
@@ -31,17 +31,17 @@ let rec private accepted (path: string) (inherited: Option list) (command: Comma
                   if option.Arity.MinimumNumberOfValues = 0 then $"{path}: {name}" else $"{path}: {name} VALUE"
 
       for below in command.Subcommands do
-          yield! accepted $"{path} {below.Name}" (options |> List.filter _.Recursive) below ]
+          yield! acceptedSyntax $"{path} {below.Name}" (options |> List.filter _.Recursive) below ]
 
 let private commands =
     testCase "commands, their arguments and options, and exit codes" (fun () ->
-        let tree = Regatta.Cli.CommandLine.Tree(Run.context Run.plain Stream.Null TextWriter.Null, true)
+        let tree = Regatta.Cli.CommandLine.CreateRootCommand(Run.context Run.defaultSetup Stream.Null TextWriter.Null, true)
 
         let codes =
             [ for code in typeof<Regatta.Cli.Running.ExitCode>.GetFields() do
                   if code.IsLiteral then $"exit code {code.GetValue null}: {code.Name}" ]
 
-        Baseline.check "commands" (codes @ accepted "regatta" [] tree))
+        Baseline.check "commands" (codes @ acceptedSyntax "regatta" [] tree))
 
 let private nodeOptions =
     testCase "node options, their types, ranges, defaults and environment variables" (fun () ->
@@ -74,13 +74,16 @@ let checkJson (outputs: (string * string) seq) =
         [ for command, runs in Seq.groupBy fst outputs do
               if runs |> Seq.forall (fun (_, output) -> output = "") then command + ":"
 
-          for path, found in List.groupBy fst values do
-              let texts = set [ for _, value in found -> value.GetRawText() ]
+          for path, fields in List.groupBy fst values do
+              let texts = set [ for _, value in fields -> value.GetRawText() ]
               if texts.IsSubsetOf(set [ "null"; "[]" ]) then path + "["
               if texts = set [ "null" ] then yield! [ path + " "; path + "." ] ]
 
     let paths = set (List.map fst values)
-    let holds (line: string) = paths.Contains line || unseen |> List.exists (fun start -> line.StartsWith(start, StringComparison.Ordinal))
-    Baseline.keeps "json-output" (set (List.map describe values) + Set.filter holds (Baseline.read "json-output"))
+
+    let isCovered (line: string) =
+        paths.Contains line || unseen |> List.exists (fun start -> line.StartsWith(start, StringComparison.Ordinal))
+
+    Baseline.checkNoneRemoved "json-output" (set (List.map describe values) + Set.filter isCovered (Baseline.read "json-output"))
 
 let all = testList "baseline" [ commands; nodeOptions ]

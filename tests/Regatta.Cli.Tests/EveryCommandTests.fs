@@ -135,23 +135,23 @@ let private steps =
       "site recover", Stopped, "--data-dir {node} --yes" ]
 
 /// They run until Ctrl-C.
-let private endless = [ "kv watch"; "lock" ]
+let private endlessCommands = [ "kv watch"; "lock" ]
 
 /// They may have nothing to print.
 let private mayBeSilent = [ "export"; "login"; "top"; "site surplus"; "context set"; "context delete" ]
 
 /// The commands that do something, each with whether it has the option --output.
-let rec private leaves (path: string list) hasOutput (command: System.CommandLine.Command) =
+let rec private leafCommands (path: string list) hasOutput (command: System.CommandLine.Command) =
     let hasOutput = hasOutput || command.Options |> Seq.exists (fun option -> option.Name = "--output")
 
     if command.Subcommands.Count = 0 then
         [ String.concat " " path, hasOutput ]
     else
         [ for sub in command.Subcommands do
-              yield! leaves (path @ [ sub.Name ]) hasOutput sub ]
+              yield! leafCommands (path @ [ sub.Name ]) hasOutput sub ]
 
 /// Standard output that presses Ctrl-C when something was written.
-type private Impatient(interrupt: CancellationTokenSource) =
+type private InterruptingOutput(interrupt: CancellationTokenSource) =
     inherit MemoryStream()
 
     override this.WriteAsync(buffer: ReadOnlyMemory<byte>, _: CancellationToken) =
@@ -161,10 +161,13 @@ type private Impatient(interrupt: CancellationTokenSource) =
 
 let private run environment (command: string) (arguments: string) =
     task {
-        use interrupt = new CancellationTokenSource(patience)
-        use output = if List.contains command endless then new Impatient(interrupt) :> MemoryStream else new MemoryStream()
+        use interrupt = new CancellationTokenSource(timeout)
+
+        use output =
+            if List.contains command endlessCommands then new InterruptingOutput(interrupt) :> MemoryStream else new MemoryStream()
+
         use errors = new StringWriter()
-        let context = Run.context { Run.plain with Environment = environment } output errors
+        let context = Run.context { Run.defaultSetup with Environment = environment } output errors
         let words = $"{command} {arguments}".Split(' ', StringSplitOptions.RemoveEmptyEntries)
         let! code = Regatta.Cli.CommandLine.RunAsync(words, context, interrupt.Token)
         return { Run.Code = code; Run.Bytes = output.ToArray(); Run.Errors = errors.ToString() }
@@ -178,7 +181,7 @@ let private isJson (text: string) =
         false
 
 /// What is wrong with the result of a command.
-let private problem command format (result: Run.Result) =
+let private findProblem command format (result: Run.Result) =
     let lines = result.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries)
 
     let codes =
@@ -200,10 +203,10 @@ let private problem command format (result: Run.Result) =
 
 let private everyCommand (directory: string) =
     task {
-        let tree = Regatta.Cli.CommandLine.Tree(Run.context Run.plain Stream.Null TextWriter.Null, true)
-        let commands = Map(leaves [] false tree)
-        let known = set [ for command, _, _ in steps -> command ]
-        Expect.isEmpty (set commands.Keys - known) "commands that this test does not know: add a step for each"
+        let tree = Regatta.Cli.CommandLine.CreateRootCommand(Run.context Run.defaultSetup Stream.Null TextWriter.Null, true)
+        let commands = Map(leafCommands [] false tree)
+        let coveredCommands = set [ for command, _, _ in steps -> command ]
+        Expect.isEmpty (set commands.Keys - coveredCommands) "commands that this test does not know: add a step for each"
 
         let data = Path.Combine(directory, "data")
 
@@ -232,7 +235,7 @@ let private everyCommand (directory: string) =
 
             for format in (if commands[command] then formats else [ "" ]) do
                 if arguments = "{lease}" && not (leases.ContainsKey format) then
-                    let! granted = ok (Run.at dev.Site [ "lease"; "grant"; "1h" ])
+                    let! granted = outputOf (Run.at dev.Site [ "lease"; "grant"; "1h" ])
                     leases[format] <- Regex.Match(granted, @"^lease (\w+)").Groups[1].Value
 
                 let filled =
@@ -246,7 +249,7 @@ let private everyCommand (directory: string) =
                       "EDITOR", "echo more >>" ]
 
                 let! result = run environment command (if format = "" then filled else $"{filled} -o {format}")
-                problem command format result |> Option.iter (fun text -> problems.Add $"{command} {filled} -o {format}: {text}")
+                findProblem command format result |> Option.iter (fun text -> problems.Add $"{command} {filled} -o {format}: {text}")
                 if format.StartsWith "json" then printed.Add($"{command} -o {format}", result.Output)
 
         Expect.isEmpty problems (String.concat "\n" problems)
@@ -255,4 +258,4 @@ let private everyCommand (directory: string) =
 
 let all =
     testCaseTask "every command succeeds and prints well-formed output in every format, and the JSON of the baseline" (fun () ->
-        inDirectory everyCommand)
+        withTempDirectory everyCommand)

@@ -13,36 +13,39 @@ open Regatta.Cli.Running
 open Regatta.Node.Options
 
 let private repository = Path.GetFullPath(Path.Combine(__SOURCE_DIRECTORY__, "..", ".."))
-let private tree () : Command = Regatta.Cli.CommandLine.Tree(Run.context Run.plain Stream.Null TextWriter.Null, true)
-let private commands () = CommandTree.Flatten(tree ()) |> Seq.tail |> List.ofSeq
-let private runnable () = commands () |> List.filter (fun command -> not (isNull command.Action))
-let private path (command: Command) = CommandIndex.PathOf command
+let private tree () : Command = Regatta.Cli.CommandLine.CreateRootCommand(Run.context Run.defaultSetup Stream.Null TextWriter.Null, true)
+let private commands () = CliCommandExtensions.Flatten(tree ()) |> Seq.tail |> List.ofSeq
+let private runnableCommands () = commands () |> List.filter (fun command -> not (isNull command.Action))
+let private path (command: Command) = CommandHelpIndex.GetPath command
 let private words (line: string) = List.ofArray (line.Split(' ', StringSplitOptions.RemoveEmptyEntries))
-let private options (command: Command) = List.ofSeq (CommandTree.AllOptions command)
-let private has (name: string) command = options command |> List.exists (fun option -> option.Name = name || option.Aliases.Contains name)
-let private having name = runnable () |> List.filter (has name) |> List.map path |> set
-let private prints line = Launched.ok (Run.regatta (words line))
+let private options (command: Command) = List.ofSeq (CliCommandExtensions.AllOptions command)
+
+let private hasOption (name: string) command =
+    options command |> List.exists (fun option -> option.Name = name || option.Aliases.Contains name)
+
+let private commandsWithOption name = runnableCommands () |> List.filter (hasOption name) |> List.map path |> set
+let private outputOf line = Launched.outputOf (Run.regatta (words line))
 
 let private count =
     testCase "there are at most 75 commands, and none is hidden" (fun () ->
-        Expect.isLessThanOrEqual (runnable ()).Length 75 "commands"
+        Expect.isLessThanOrEqual (runnableCommands ()).Length 75 "commands"
         Expect.isEmpty (commands () |> List.filter _.Hidden) "hidden commands")
 
 let private tables =
     testCase "table, release and migrate take the table as a required first argument, and no other command does" (fun () ->
-        for command in runnable () do
+        for command in runnableCommands () do
             let name = path command
 
             if Regex.IsMatch(name, "^(table|release|migrate) ") && name <> "table list" then
                 let first = command.Arguments[0]
-                Expect.equal (first.Name, first.Arity.MinimumNumberOfValues, has "--table" command) ("TABLE", 1, false) name
+                Expect.equal (first.Name, first.Arity.MinimumNumberOfValues, hasOption "--table" command) ("TABLE", 1, false) name
             else
                 Expect.all command.Arguments (fun argument -> argument.Name <> "TABLE") name
-                Expect.equal (has "-t" command) (has "--table" command) name)
+                Expect.equal (hasOption "-t" command) (hasOption "--table" command) name)
 
 let private sameOptions =
     testCase "--prefix always takes a value, a short form stands for one option, and --yes comes with --dry-run" (fun () ->
-        let every = runnable () |> List.collect options
+        let every = runnableCommands () |> List.collect options
 
         for option in every do
             if option.Name = "--prefix" then Expect.equal option.HelpName "PREFIX" "the value of --prefix"
@@ -50,16 +53,16 @@ let private sameOptions =
             for alias in option.Aliases do
                 Expect.all every (fun other -> other.Name = option.Name || not (other.Aliases.Contains alias)) alias
 
-        Expect.isEmpty (having "--yes" - having "--dry-run") "commands that ask, but have no dry run")
+        Expect.isEmpty (commandsWithOption "--yes" - commandsWithOption "--dry-run") "commands that ask, but have no dry run")
 
 let private reading =
     testCaseTask "all commands that read keys have the same read options, and obey them" (fun () ->
         Launched.withNode (fun regatta ->
             task {
                 for option in [ "--consistency"; "--min-revision"; "--max-staleness"; "--forward"; "--session" ] do
-                    Expect.containsAll (having option) [ "kv get"; "kv list"; "export"; "diff" ] option
+                    Expect.containsAll (commandsWithOption option) [ "kv get"; "kv list"; "export"; "diff" ] option
 
-                Expect.isEmpty (having "--local" + having "--linearizable") "other spellings"
+                Expect.isEmpty (commandsWithOption "--local" + commandsWithOption "--linearizable") "other spellings"
                 let! _ = regatta [] (words "kv put a 1")
 
                 for line in [ "kv get a"; "kv list"; "export"; "export --dir nowhere --dry-run"; "diff --to-table default" ] do
@@ -72,12 +75,12 @@ let private reading =
 let private overview =
     testCaseTask "regatta --help lists every top-level command on one line, within 35 lines of 80 columns" (fun () ->
         task {
-            let! help = prints "--help"
+            let! help = outputOf "--help"
             let lines = help.TrimEnd().Split '\n'
             Expect.isLessThanOrEqual lines.Length 35 "lines"
             Expect.all lines (fun line -> line.Length <= 80) "columns"
-            let listed = [ for line in Array.filter (fun (line: string) -> line.StartsWith ' ') lines -> (words line).Head ]
-            Expect.equal (List.sort listed) (List.sort [ for command in (tree ()).Subcommands -> command.Name ]) "commands"
+            let listing = [ for line in Array.filter (fun (line: string) -> line.StartsWith ' ') lines -> (words line).Head ]
+            Expect.equal (List.sort listing) (List.sort [ for command in (tree ()).Subcommands -> command.Name ]) "commands"
         })
 
 /// What is wrong with the names in a command line, which may lack arguments.
@@ -91,16 +94,17 @@ let rec private unknownNames (command: Command) (line: string list) =
     | _ ->
         line
         |> List.takeWhile (fun word -> word <> "--")
-        |> List.filter (fun word -> Regex.IsMatch(word, "^--?[a-z][a-z.-]*$") && not (Seq.exists (has word) (CommandTree.Flatten command)))
+        |> List.filter (fun word ->
+            Regex.IsMatch(word, "^--?[a-z][a-z.-]*$") && not (Seq.exists (hasOption word) (CliCommandExtensions.Flatten command)))
 
 let private examples =
     testCase "every command has examples, and they parse" (fun () ->
         let root = tree ()
 
-        for command in runnable () do
-            Expect.isNonEmpty (CommandIndex.Of command).Examples (path command)
+        for command in runnableCommands () do
+            Expect.isNonEmpty (CommandHelpIndex.GetEntry command).Examples (path command)
 
-            for example in (CommandIndex.Of command).Examples do
+            for example in (CommandHelpIndex.GetEntry command).Examples do
                 let line = CommandLineParser.SplitCommandLine example |> Seq.tail |> List.ofSeq
                 Expect.isEmpty (unknownNames root line) example
                 // Contexts are looked up while parsing.
@@ -124,7 +128,7 @@ let private quoted =
 
         let quotes =
             [ for file in [ at "README.md"; at "CONTRIBUTING.md" ] @ files (at "docs") @ files (at "src") do
-                  for found in quote.Matches(File.ReadAllText(file).Replace("\\\n", "")) -> file, found.Groups[1].Value ]
+                  for regexMatch in quote.Matches(File.ReadAllText(file).Replace("\\\n", "")) -> file, regexMatch.Groups[1].Value ]
 
         let wrong =
             [ for file, line in quotes do
@@ -136,7 +140,7 @@ let private quoted =
 let private numbers =
     testCaseTask "an option that gets text instead of a number names no .NET type" (fun () ->
         task {
-            for command in runnable () do
+            for command in runnableCommands () do
                 for option in command.Options do
                     if option.ValueType.IsValueType && option.ValueType <> typeof<bool> then
                         let arguments = [ for argument in command.Arguments -> if argument.Name = "NODE" then "1=a:1" else "a" ]
@@ -148,18 +152,18 @@ let private numbers =
 let private nodeOptions =
     testCaseTask "a node's help shows at most 20 node options, and --help-all shows all" (fun () ->
         task {
-            let shown (help: string) = OptionCatalog.All |> Seq.filter (fun one -> Regex.IsMatch(help, $"\n  --{one.Name}[ ,]"))
+            let optionsIn (help: string) = OptionCatalog.All |> Seq.filter (fun one -> Regex.IsMatch(help, $"\n  --{one.Name}[ ,]"))
 
             for role in [ "leader"; "follower" ] do
-                let! basic = prints $"{role} --help"
-                let! full = prints $"{role} --help-all"
-                Expect.isLessThanOrEqual (Seq.length (shown basic)) 20 role
-                Expect.hasLength (shown full) OptionCatalog.All.Length role
+                let! basic = outputOf $"{role} --help"
+                let! full = outputOf $"{role} --help-all"
+                Expect.isLessThanOrEqual (Seq.length (optionsIn basic)) 20 role
+                Expect.hasLength (optionsIn full) OptionCatalog.All.Length role
         })
 
 let private aliases =
     testCaseTask "Go Regatta's name for an option works as a flag, as a variable and in a file" (fun () ->
-        Launched.inDirectory (fun directory ->
+        Launched.withTempDirectory (fun directory ->
             task {
                 let file = Path.Combine(directory, "node.yaml")
                 File.WriteAllText(file, "memberlist:\n  cluster-name: eu\n")
@@ -169,8 +173,8 @@ let private aliases =
                       [ "MEMBERLIST.CLUSTER-NAME", "eu" ], ""
                       [ "REGATTA_MEMBERLIST_CLUSTER_NAME", "eu" ], ""
                       [ "REGATTA_CONFIG", file ], "" ] do
-                    let setup = { Run.plain with Environment = environment }
-                    let! config = Launched.ok (Run.withSetup setup (words $"leader --print-config --data-dir data {flags}"))
+                    let setup = { Run.defaultSetup with Environment = environment }
+                    let! config = Launched.outputOf (Run.withSetup setup (words $"leader --print-config --data-dir data {flags}"))
                     Expect.stringContains config "\nsite-name: eu " $"%A{environment} {flags}"
             }))
 
@@ -178,7 +182,9 @@ let private secret =
     testCaseTask "help does not print the token from the environment" (fun () ->
         task {
             let! help =
-                Launched.ok (Run.withSetup { Run.plain with Environment = [ "REGATTA_TOKEN", "t0k3n" ] } (words "top --help-all"))
+                Launched.outputOf (
+                    Run.withSetup { Run.defaultSetup with Environment = [ "REGATTA_TOKEN", "t0k3n" ] } (words "top --help-all")
+                )
 
             Expect.equal (help.Contains "--token TOKEN", help.Contains "t0k3n") (true, false) help
         })
@@ -191,19 +197,21 @@ let private reference =
             let chapters = File.ReadAllText(file).Split(marker)[0]
             let page = Text.StringBuilder(chapters + marker)
 
-            for command in tree () :: runnable () do
+            for command in tree () :: runnableCommands () do
                 let flag = if path command = "context set" then "--help-all" else "--help"
 
                 let! help =
-                    Launched.ok (Run.withSetup { Run.plain with Environment = [ "REGATTA_TIMEOUT", "" ] } (words $"{path command} {flag}"))
+                    Launched.outputOf (
+                        Run.withSetup { Run.defaultSetup with Environment = [ "REGATTA_TIMEOUT", "" ] } (words $"{path command} {flag}")
+                    )
 
-                page.Append($"\n## `{CommandTree.FullName command}`\n\n```text\n{help}```\n") |> ignore
+                page.Append($"\n## `{CliCommandExtensions.FullName command}`\n\n```text\n{help}```\n") |> ignore
 
             if Environment.GetEnvironmentVariable "REGATTA_WRITE_DOCS" = "1" then File.WriteAllText(file, string page)
 
             Expect.equal (File.ReadAllText file) (string page) "run this test with REGATTA_WRITE_DOCS=1"
             Expect.all (typeof<ExitCode>.GetFields()) (fun code -> chapters.Contains $"| {code.GetRawConstantValue()} |") "exit codes"
-            Expect.all Regatta.Cli.Settings.ClientVariables.All (fun name -> chapters.Contains $"| `{name}` |") "variables"
+            Expect.all Regatta.Cli.Settings.CliEnvironmentVariables.All (fun name -> chapters.Contains $"| `{name}` |") "variables"
         })
 
 let all =

@@ -17,7 +17,7 @@ open ClientCalls
 open RawNodes
 
 /// Accepts connections without answering, like the system for a paused process.
-type private Silent() =
+type private SilentServer() =
     let listener = new TcpListener(IPAddress.Loopback, 0)
     do listener.Start()
     member _.Endpoint = string listener.LocalEndpoint
@@ -44,17 +44,17 @@ let private failover =
         "With several endpoints"
         [ testCaseTask "reads and writes skip a node that does not run" (fun () ->
               task {
-                  use nobody = new Nobody()
+                  use refusingEndpoint = new RefusingEndpoint()
                   use! site = start ()
 
                   for call in [ "read"; "write" ] do
-                      use client = connect patient [ nobody.Endpoint; site.Endpoint ]
+                      use client = connect longTimeout [ refusingEndpoint.Endpoint; site.Endpoint ]
 
                       if call = "read" then
-                          let! _ = client.Kv.RangeAsync(get "a", none)
+                          let! _ = client.Kv.RangeAsync(get "a", noCancellation)
                           ()
                       else
-                          let! _ = client.Kv.PutAsync(put "a" "1", none)
+                          let! _ = client.Kv.PutAsync(put "a" "1", noCancellation)
                           ()
 
                   Expect.sequenceEqual site.State.Calls [ "Range"; "Put" ] "both arrived"
@@ -66,7 +66,7 @@ let private failover =
 
                   let pass call =
                       task {
-                          use silent = new Silent()
+                          use silent = new SilentServer()
                           // A third of it is spent with the silent one.
                           use client = connect (TimeSpan.FromSeconds 12.0) [ silent.Endpoint; site.Endpoint ]
                           do! call client
@@ -78,14 +78,14 @@ let private failover =
                   let reading =
                       pass (fun client ->
                           task {
-                              let! _ = client.Kv.RangeAsync(get "a", none)
+                              let! _ = client.Kv.RangeAsync(get "a", noCancellation)
                               ()
                           })
 
                   let writing =
                       pass (fun client ->
                           task {
-                              let! _ = client.Kv.PutAsync(put "a" "1", none)
+                              let! _ = client.Kv.PutAsync(put "a" "1", noCancellation)
                               ()
                           })
 
@@ -99,15 +99,15 @@ let private failover =
                   use! broken = start ()
                   use! site = start ()
                   broken.State.Fault <- fun _ _ -> refuseWith StatusCode.Unavailable "no leader"
-                  use client = connect patient [ broken.Endpoint; site.Endpoint ]
-                  let! _ = client.Kv.RangeAsync(get "a", none)
+                  use client = connect longTimeout [ broken.Endpoint; site.Endpoint ]
+                  let! _ = client.Kv.RangeAsync(get "a", noCancellation)
                   Expect.sequenceEqual site.State.Calls [ "Range" ] "the read went on"
-                  use again = connect patient [ broken.Endpoint; site.Endpoint ]
-                  let! e = failure (again.Kv.PutAsync(put "a" "1", none))
+                  use secondClient = connect longTimeout [ broken.Endpoint; site.Endpoint ]
+                  let! e = catchFailure (secondClient.Kv.PutAsync(put "a" "1", noCancellation))
                   Expect.equal e.Kind FailureKind.OutcomeUnknown "kind"
                   Expect.stringContains e.Message "no leader" "the node's own words"
                   Expect.sequenceEqual site.State.Calls [ "Range" ] "the write did not go on"
-                  let! _ = again.Kv.PutAsync(put "a" "2", none)
+                  let! _ = secondClient.Kv.PutAsync(put "a" "2", noCancellation)
                   Expect.sequenceEqual site.State.Calls [ "Range"; "Put" ] "the next one goes where it may be taken"
               })
 
@@ -115,9 +115,9 @@ let private failover =
               task {
                   use! leaderless = start ()
                   use! site = start ()
-                  leaderless.State.Fault <- fun _ _ -> refuseKnowing WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
-                  use client = connect patient [ leaderless.Endpoint; site.Endpoint ]
-                  let! _ = client.Kv.PutAsync(put "a" "1", none)
+                  leaderless.State.Fault <- fun _ _ -> refuseWithOutcome WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
+                  use client = connect longTimeout [ leaderless.Endpoint; site.Endpoint ]
+                  let! _ = client.Kv.PutAsync(put "a" "1", noCancellation)
                   Expect.sequenceEqual leaderless.State.Calls [ "Put" ] "asked first"
                   Expect.sequenceEqual site.State.Calls [ "Put" ] "and then the next one"
               })
@@ -126,15 +126,15 @@ let private failover =
               task {
                   use! silent = start ()
                   use! site = start ()
-                  let never = TaskCompletionSource()
-                  silent.State.Fault <- fun _ _ -> never.Task
+                  let neverCompleted = TaskCompletionSource()
+                  silent.State.Fault <- fun _ _ -> neverCompleted.Task
                   // The second write, with the connection for it, must be done in that time, too.
                   use client = connect (TimeSpan.FromSeconds 3.0) [ silent.Endpoint; site.Endpoint ]
-                  let! e = failure (client.Kv.PutAsync(put "a" "1", none))
+                  let! e = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                   Expect.equal e.Kind FailureKind.OutcomeUnknown "kind"
                   Expect.isEmpty site.State.Calls "not repeated"
-                  let! _ = client.Kv.PutAsync(put "a" "2", none)
-                  never.SetResult()
+                  let! _ = client.Kv.PutAsync(put "a" "2", noCancellation)
+                  neverCompleted.SetResult()
                   Expect.sequenceEqual site.State.Calls [ "Put" ] "the next one"
               })
 
@@ -155,11 +155,11 @@ let private failover =
                           }
 
                       use! site = start ()
-                      use client = connect patient [ string listener.LocalEndpoint; site.Endpoint ]
-                      let! _ = client.Kv.PutAsync(put "a" "1", none)
+                      use client = connect longTimeout [ string listener.LocalEndpoint; site.Endpoint ]
+                      let! _ = client.Kv.PutAsync(put "a" "1", noCancellation)
                       Expect.sequenceEqual site.State.Calls [ "Put" ] "it arrived"
-                      use alone = connect patient [ string listener.LocalEndpoint ]
-                      let! e = failure (alone.Kv.PutAsync(put "a" "1", none))
+                      use alone = connect longTimeout [ string listener.LocalEndpoint ]
+                      let! e = catchFailure (alone.Kv.PutAsync(put "a" "1", noCancellation))
                       do! serving
                       Expect.equal e.Kind FailureKind.Unreachable "nothing can have happened"
                       Expect.stringContains e.Message cause "message"
@@ -172,8 +172,8 @@ let private failover =
                   // .NET fails such a call in more than one way, depending on which of its threads is first.
                   for _ in 1..20 do
                       use stopping = new RawNode(GoesAway)
-                      use client = connect patient [ stopping.Endpoint; site.Endpoint ]
-                      let! _ = client.Kv.PutAsync(put "a" "1", none)
+                      use client = connect longTimeout [ stopping.Endpoint; site.Endpoint ]
+                      let! _ = client.Kv.PutAsync(put "a" "1", noCancellation)
                       ()
 
                   Expect.sequenceEqual site.State.Calls (List.replicate 20 "Put") "each arrived once"
@@ -183,13 +183,13 @@ let private failover =
               task {
                   use! site = start ()
                   use first = new RawNode(ClosesAfterRequest)
-                  use client = connect patient [ first.Endpoint; site.Endpoint ]
-                  let! e = failure (client.Kv.PutAsync(put "a" "1", none))
+                  use client = connect longTimeout [ first.Endpoint; site.Endpoint ]
+                  let! e = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                   Expect.equal e.Kind FailureKind.OutcomeUnknown "kind"
                   Expect.isEmpty site.State.Calls "nothing went on"
                   use second = new RawNode(ClosesAfterRequest)
-                  use again = connect patient [ second.Endpoint; site.Endpoint ]
-                  let! _ = again.Kv.RangeAsync(get "a", none)
+                  use secondClient = connect longTimeout [ second.Endpoint; site.Endpoint ]
+                  let! _ = secondClient.Kv.RangeAsync(get "a", noCancellation)
                   Expect.sequenceEqual site.State.Calls [ "Range" ] "the read went on"
               })
 
@@ -204,8 +204,8 @@ let private failover =
                           let request = TxnRequest(Table = table)
                           request.Failure.AddRange operations
                           use node = new RawNode(ClosesAfterRequest)
-                          use client = connect patient [ node.Endpoint; site.Endpoint ]
-                          return! failure (client.Kv.TxnAsync(request, none))
+                          use client = connect longTimeout [ node.Endpoint; site.Endpoint ]
+                          return! catchFailure (client.Kv.TxnAsync(request, noCancellation))
                       }
 
                   let! refused = kindOf [ read ]
@@ -219,10 +219,10 @@ let private failover =
                   use! broken = start ()
                   use! site = start ()
                   broken.State.Fault <- fun _ _ -> refuseWith StatusCode.Unavailable "no leader"
-                  use client = connect patient [ broken.Endpoint; site.Endpoint ]
+                  use client = connect longTimeout [ broken.Endpoint; site.Endpoint ]
 
                   for _ in 1..3 do
-                      let! _ = client.Kv.RangeAsync(get "a", none)
+                      let! _ = client.Kv.RangeAsync(get "a", noCancellation)
                       ()
 
                   Expect.equal broken.State.Calls.Count 1 "asked once"
@@ -230,11 +230,11 @@ let private failover =
 
           testCaseTask "none of which answers, the error names all of them" (fun () ->
               task {
-                  use nobody = new Nobody()
-                  use client = connect patient [ nobody.Endpoint ]
-                  let! e = failure (client.Kv.PutAsync(put "a" "1", none))
+                  use refusingEndpoint = new RefusingEndpoint()
+                  use client = connect longTimeout [ refusingEndpoint.Endpoint ]
+                  let! e = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                   Expect.equal e.Kind FailureKind.Unreachable "nothing can have happened"
-                  Expect.stringContains e.Message $"{nobody.Endpoint} (connection refused)" "message"
+                  Expect.stringContains e.Message $"{refusingEndpoint.Endpoint} (connection refused)" "message"
               }) ]
 
 let all = testList "client" [ failover ]

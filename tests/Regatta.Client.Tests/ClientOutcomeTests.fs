@@ -18,29 +18,29 @@ let private fates =
         [ testCaseTask "that is not answered in time: a read timed out, a write has an unknown outcome" (fun () ->
               task {
                   use! site = start ()
-                  let never = TaskCompletionSource()
-                  use client = connect impatient [ site.Endpoint ]
+                  let neverCompleted = TaskCompletionSource()
+                  use client = connect shortTimeout [ site.Endpoint ]
                   // On a busy machine the connection alone may take longer than that.
                   let mutable isConnected = false
 
                   while not isConnected do
                       try
-                          let! _ = client.Kv.RangeAsync(get "a", none)
+                          let! _ = client.Kv.RangeAsync(get "a", noCancellation)
                           isConnected <- true
                       with :? RegattaException ->
                           ()
 
-                  site.State.Fault <- fun _ _ -> never.Task
-                  let! read = failure (client.Kv.RangeAsync(get "a", none))
-                  let! write = failure (client.Kv.PutAsync(put "a" "1", none))
-                  never.SetResult()
+                  site.State.Fault <- fun _ _ -> neverCompleted.Task
+                  let! read = catchFailure (client.Kv.RangeAsync(get "a", noCancellation))
+                  let! write = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
+                  neverCompleted.SetResult()
                   Expect.equal (read.Kind, write.Kind) (FailureKind.TimedOut, FailureKind.OutcomeUnknown) "kinds"
               })
 
           testCaseTask "that the node refuses changed nothing, and has the node's message" (fun () ->
               task {
                   use! site = start ()
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
 
                   for code in
                       [ StatusCode.InvalidArgument
@@ -49,25 +49,25 @@ let private fates =
                         StatusCode.ResourceExhausted
                         StatusCode.Unauthenticated ] do
                       site.State.Fault <- fun _ _ -> refuseWith code "the reason"
-                      let! write = failure (client.Kv.PutAsync(put "a" "1", none))
+                      let! write = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                       Expect.equal (write.Kind, write.Status, write.Message) (FailureKind.Refused, code, "the reason") (string code)
               })
 
           testCaseTask "with a status of unknown outcome has an unknown outcome" (fun () ->
               task {
                   use! site = start ()
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
 
                   for code in [ StatusCode.Unknown; StatusCode.Internal; StatusCode.Aborted; StatusCode.DataLoss; StatusCode.Cancelled ] do
                       site.State.Fault <- fun _ _ -> refuseWith code "the reason"
-                      let! write = failure (client.Kv.PutAsync(put "a" "1", none))
+                      let! write = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                       Expect.equal write.Kind FailureKind.OutcomeUnknown (string code)
               })
 
           testCaseTask "with an outcome in the trailers has that outcome, whatever the status" (fun () ->
               task {
                   use! site = start ()
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
 
                   for outcome, code, kind in
                       [ WriteOutcome.NotApplied, StatusCode.Unavailable, FailureKind.Unreachable
@@ -75,8 +75,8 @@ let private fates =
                         WriteOutcome.Applied, StatusCode.DeadlineExceeded, FailureKind.Applied
                         WriteOutcome.Applied, StatusCode.Unknown, FailureKind.Applied
                         WriteOutcome.Unknown, StatusCode.Unavailable, FailureKind.OutcomeUnknown ] do
-                      site.State.Fault <- fun _ _ -> refuseKnowing outcome code "the reason"
-                      let! write = failure (client.Kv.PutAsync(put "a" "1", none))
+                      site.State.Fault <- fun _ _ -> refuseWithOutcome outcome code "the reason"
+                      let! write = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                       Expect.equal (write.Kind, write.Message) (kind, "the reason") $"{outcome} with {code}"
                       let mayHaveBeen = write.Hint.Contains "may have been applied"
                       Expect.equal mayHaveBeen (kind = FailureKind.OutcomeUnknown) $"{outcome} with {code}: {write.Hint}"
@@ -87,25 +87,25 @@ let private fates =
                   // ENHANCE_YOUR_CALM and INADEQUATE_SECURITY, which come as RESOURCE_EXHAUSTED and PERMISSION_DENIED.
                   for code in [ 11uy; 12uy ] do
                       use node = new RawNode(Resets code)
-                      use client = connect patient [ node.Endpoint ]
-                      let! write = failure (client.Kv.PutAsync(put "a" "1", none))
+                      use client = connect longTimeout [ node.Endpoint ]
+                      let! write = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                       Expect.equal write.Kind FailureKind.OutcomeUnknown $"{code}: {write.Status}"
               })
 
           testCaseTask "that its caller cancels ends with a cancellation, which for a write has an unknown outcome" (fun () ->
               task {
                   use! site = start ()
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
 
                   let cancelled (call: CancellationToken -> Task) =
                       task {
                           use cancel = new CancellationTokenSource()
-                          let never = TaskCompletionSource()
+                          let neverCompleted = TaskCompletionSource()
 
                           site.State.Fault <-
                               fun _ _ ->
                                   cancel.Cancel()
-                                  never.Task
+                                  neverCompleted.Task
 
                           try
                               try
@@ -114,7 +114,7 @@ let private fates =
                               with :? OperationCanceledException as e ->
                                   return e.InnerException
                           finally
-                              never.SetResult()
+                              neverCompleted.SetResult()
                       }
 
                   let! read = cancelled (fun token -> client.Kv.RangeAsync(get "a", token))

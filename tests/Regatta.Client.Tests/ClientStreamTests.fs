@@ -12,29 +12,29 @@ open Regatta.Protocol.V1
 open FakeSite
 open ClientCalls
 
-let private everything = RangeRequest(Table = table, Key = ByteString.CopyFrom 0uy, RangeEnd = ByteString.CopyFrom 0uy)
+let private allKeysRequest = RangeRequest(Table = table, Key = ByteString.CopyFrom 0uy, RangeEnd = ByteString.CopyFrom 0uy)
 
 let private collect (pages: IAsyncEnumerable<RangeResponse>) =
     task {
-        let found = List<string>()
+        let keys = List<string>()
         let pages = pages.GetAsyncEnumerator()
         let mutable error = None
         let mutable go = true
 
         while go do
             try
-                let! more = pages.MoveNextAsync()
-                go <- more
+                let! hasNext = pages.MoveNextAsync()
+                go <- hasNext
 
-                if more then
+                if hasNext then
                     for pair in pages.Current.Kvs do
-                        found.Add(pair.Key.ToStringUtf8())
+                        keys.Add(pair.Key.ToStringUtf8())
             with :? RegattaException as e ->
                 error <- Some e
                 go <- false
 
         do! pages.DisposeAsync()
-        return List.ofSeq found, error
+        return List.ofSeq keys, error
     }
 
 let private fill (site: Site) keys =
@@ -48,9 +48,9 @@ let private streams =
               task {
                   use! site = start ()
                   fill site [ "a"; "b"; "c"; "d"; "e" ]
-                  use client = connect patient [ site.Endpoint ]
-                  let! found, error = collect (client.Kv.IterateAsync(everything, none))
-                  Expect.equal (found, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "all keys"
+                  use client = connect longTimeout [ site.Endpoint ]
+                  let! keys, error = collect (client.Kv.IterateAsync(allKeysRequest, noCancellation))
+                  Expect.equal (keys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "all keys"
               })
 
           testCaseTask "moves on to another node before its first page, not after it" (fun () ->
@@ -63,9 +63,9 @@ let private streams =
                   broken.State.Fault <-
                       fun name _ -> if name = "IterateRange" then refuseWith StatusCode.Unavailable "no leader" else Task.CompletedTask
 
-                  use client = connect patient [ broken.Endpoint; site.Endpoint ]
-                  let! found, error = collect (client.Kv.IterateAsync(everything, none))
-                  Expect.equal (found, error) ([ "x" ], None) "the other node's keys"
+                  use client = connect longTimeout [ broken.Endpoint; site.Endpoint ]
+                  let! keys, error = collect (client.Kv.IterateAsync(allKeysRequest, noCancellation))
+                  Expect.equal (keys, error) ([ "x" ], None) "the other node's keys"
 
                   broken.State.Fault <-
                       fun name key ->
@@ -74,9 +74,9 @@ let private streams =
                           else
                               Task.CompletedTask
 
-                  use again = connect patient [ broken.Endpoint; site.Endpoint ]
-                  let! found, error = collect (again.Kv.IterateAsync(everything, none))
-                  Expect.equal found [ "a"; "b" ] "its first page, and nothing of another node behind it"
+                  use secondClient = connect longTimeout [ broken.Endpoint; site.Endpoint ]
+                  let! keys, error = collect (secondClient.Kv.IterateAsync(allKeysRequest, noCancellation))
+                  Expect.equal keys [ "a"; "b" ] "its first page, and nothing of another node behind it"
                   Expect.equal (error |> Option.map (fun e -> e.Kind)) (Some FailureKind.Unreachable) "then an error"
               })
 
@@ -84,12 +84,12 @@ let private streams =
               task {
                   use! site = start ()
                   fill site [ "a"; "b"; "c" ]
-                  let seen = SeenTable(Guid.NewGuid(), 1L, 5L)
-                  let token = SessionToken.Empty.With(table.Span, &seen).ToString()
+                  let seenTable = SeenTable(Guid.NewGuid(), 1L, 5L)
+                  let token = SessionToken.Empty.With(table.Span, &seenTable).ToString()
                   site.State.Headers.Add(SessionToken.MetadataName, token)
                   let session = Session.Begin()
-                  use client = connectIn session patient [ site.Endpoint ]
-                  let pages = client.Kv.IterateAsync(everything, none).GetAsyncEnumerator()
+                  use client = connectWithSession session longTimeout [ site.Endpoint ]
+                  let pages = client.Kv.IterateAsync(allKeysRequest, noCancellation).GetAsyncEnumerator()
                   let! _ = pages.MoveNextAsync()
                   do! pages.DisposeAsync()
                   Expect.equal session.Token token "who leaves early has seen it"
@@ -99,13 +99,15 @@ let private streams =
               task {
                   use! site = start ()
                   fill site [ "a"; "b"; "c" ]
-                  let never = TaskCompletionSource()
-                  site.State.Fault <- fun name key -> if name = "Page" && key = Bytes.ofText "c" then never.Task else Task.CompletedTask
+                  let neverCompleted = TaskCompletionSource()
+
+                  site.State.Fault <-
+                      fun name key -> if name = "Page" && key = Bytes.ofText "c" then neverCompleted.Task else Task.CompletedTask
                   // The first page, with the connection for it, must come in that time, too.
                   use client = connect (TimeSpan.FromSeconds 5.0) [ site.Endpoint ]
-                  let! found, error = collect (client.Kv.IterateAsync(everything, none))
-                  never.SetResult()
-                  Expect.equal found [ "a"; "b" ] "what came"
+                  let! keys, error = collect (client.Kv.IterateAsync(allKeysRequest, noCancellation))
+                  neverCompleted.SetResult()
+                  Expect.equal keys [ "a"; "b" ] "what came"
                   Expect.equal (error |> Option.map (fun e -> e.Kind)) (Some FailureKind.TimedOut) "kind"
               }) ]
 

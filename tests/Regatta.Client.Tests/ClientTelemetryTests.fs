@@ -37,7 +37,7 @@ let private spansOf (body: unit -> Task<unit>) =
     }
 
 /// The measurements of an instrument while the body runs, with their attributes, for calls to one port.
-let private measured (instrument: string) (site: Site) (body: unit -> Task<unit>) =
+let private measurementsOf (instrument: string) (site: Site) (body: unit -> Task<unit>) =
     task {
         let port = site.Endpoint.Split(':')[1]
         let all = ConcurrentQueue<double * Map<string, string>>()
@@ -69,14 +69,14 @@ let private spans =
         task {
             use! broken = start ()
             use! site = start ()
-            broken.State.Fault <- fun _ _ -> refuseKnowing WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
-            use client = connect patient [ broken.Endpoint; site.Endpoint ]
+            broken.State.Fault <- fun _ _ -> refuseWithOutcome WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
+            use client = connect longTimeout [ broken.Endpoint; site.Endpoint ]
 
             let! spans, request =
                 spansOf (fun () ->
                     task {
-                        let! _ = client.Kv.PutAsync(put "a" "1", none)
-                        let pages = client.Kv.IterateAsync(get "a", none).GetAsyncEnumerator()
+                        let! _ = client.Kv.PutAsync(put "a" "1", noCancellation)
+                        let pages = client.Kv.IterateAsync(get "a", noCancellation).GetAsyncEnumerator()
                         let! _ = pages.MoveNextAsync()
                         do! pages.DisposeAsync()
                     })
@@ -104,9 +104,9 @@ let private spans =
 
             let header (span: Activity) = $"00-{span.TraceId}-{span.SpanId}-"
             // Without the flags: the runtime adds one to random ids, or not.
-            let got (site: Site) = [ for header in site.State.TraceParents -> header.Remove(header.LastIndexOf '-' + 1) ]
-            Expect.equal (got broken) [ header write ] "what the first node got"
-            Expect.equal (got site) [ for span in spans -> header span ] "what the second one got"
+            let traceParentsOf (site: Site) = [ for header in site.State.TraceParents -> header.Remove(header.LastIndexOf '-' + 1) ]
+            Expect.equal (traceParentsOf broken) [ header write ] "what the first node got"
+            Expect.equal (traceParentsOf site) [ for span in spans -> header span ] "what the second one got"
         })
 
 let private failures =
@@ -114,18 +114,18 @@ let private failures =
         task {
             use! site = start ()
             site.State.Fault <- fun _ _ -> refuseWith StatusCode.Unavailable "stopping"
-            use client = connect patient [ site.Endpoint ]
+            use client = connect longTimeout [ site.Endpoint ]
 
             let write () =
                 task {
-                    let! _ = failure (client.Kv.PutAsync(put "a" "1", none))
+                    let! _ = catchFailure (client.Kv.PutAsync(put "a" "1", noCancellation))
                     ()
                 }
 
             let! spans, _ = spansOf write
             let span = List.exactlyOne spans
             Expect.equal (span.Status, span.StatusDescription) (ActivityStatusCode.Error, "stopping") "the node's message"
-            let! durations = measured "db.client.operation.duration" site write
+            let! durations = measurementsOf "db.client.operation.duration" site write
             let seconds, tags = List.exactlyOne durations
             Expect.isGreaterThan seconds 0.0 "it took some time"
 
@@ -140,19 +140,19 @@ let private readings =
         task {
             use! broken = start ()
             use! site = start ()
-            broken.State.Fault <- fun _ _ -> refuseKnowing WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
+            broken.State.Fault <- fun _ _ -> refuseWithOutcome WriteOutcome.NotApplied StatusCode.Unavailable "no leader"
             site.State.Trailers <- [ "regatta-site", "paris-7"; "regatta-staleness-ms", "1500" ]
-            use client = connect patient [ broken.Endpoint; site.Endpoint ]
+            use client = connect longTimeout [ broken.Endpoint; site.Endpoint ]
 
             let read () =
                 task {
-                    let! _ = client.Kv.RangeAsync(get "a", none)
+                    let! _ = client.Kv.RangeAsync(get "a", noCancellation)
                     ()
                 }
 
-            let! failovers = measured "regatta.client.failovers" broken read
+            let! failovers = measurementsOf "regatta.client.failovers" broken read
             Expect.equal [ for value, tags in failovers -> value, tags["error.type"] ] [ 1.0, "UNAVAILABLE" ] "one"
-            let! ages = measured "regatta.client.read.staleness" site read
+            let! ages = measurementsOf "regatta.client.read.staleness" site read
             Expect.contains [ for value, tags in ages -> value, tags["regatta.site"] ] (1.5, "paris-7") "in seconds"
         })
 

@@ -14,13 +14,13 @@ let private sell (stock: IKeyValueTable) (product: string) =
         let mutable sold = None
 
         while sold.IsNone do
-            let! left = stock.GetAsync product
+            let! remaining = stock.GetAsync product
 
-            match left with
+            match remaining with
             | null -> sold <- Some false
-            | left when left.Text = "0" -> sold <- Some false
-            | left ->
-                let! isWritten = stock.TryPutAsync(product, string (int left.Text - 1), left)
+            | remaining when remaining.Text = "0" -> sold <- Some false
+            | remaining ->
+                let! isWritten = stock.TryPutAsync(product, string (int remaining.Text - 1), remaining)
                 if isWritten then sold <- Some true
 
         return sold.Value
@@ -61,7 +61,7 @@ let private sells =
             let stock =
                 FakeTable(fun table ->
                     match others.TryDequeue() with
-                    | true, left -> table.Set("tea", left)
+                    | true, remaining -> table.Set("tea", remaining)
                     | _ -> ())
 
             stock.Set("tea", "2")

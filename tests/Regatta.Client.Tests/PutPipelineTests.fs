@@ -27,28 +27,34 @@ let private recordsThen (ended: unit -> unit) (pairs: (string * string) list) =
 
 let private records = recordsThen ignore
 
-/// Writes a thousand records. Records after number `behind` are only answered after the pipeline has stopped reading. So only puts that
+/// Writes a thousand records. Records after number `holdAfter` are only answered after the pipeline has stopped reading. So only puts that
 /// were already in the window are written; a put beyond the window releases all answers.
-let private stopsAt behind window (fault: Fault) (site: FakeSite.State) (run: IAsyncEnumerable<PutRecord> -> Task<PutPipelineResult>) =
+let private runUntilFault
+    holdAfter
+    window
+    (fault: Fault)
+    (site: FakeSite.State)
+    (run: IAsyncEnumerable<PutRecord> -> Task<PutPipelineResult>)
+    =
     let ended = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
     site.Fault <-
         fun name key ->
             let number = numberOf key
 
-            if number >= behind + window then ended.TrySetResult() |> ignore
+            if number >= holdAfter + window then ended.TrySetResult() |> ignore
 
-            if number > behind then ended.Task else fault name key
+            if number > holdAfter then ended.Task else fault name key
 
     run (recordsThen (fun () -> ended.TrySetResult() |> ignore) [ for i in 1..1000 -> $"k{i}", "v" ])
 
 /// Calls are only answered when this many are in flight: a smaller window would never get an answer.
-let private answersFrom count (site: FakeSite.State) =
+let private holdUntilInFlight count (site: FakeSite.State) =
     let full = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
     site.Fault <-
         fun _ _ ->
-            if lock site (fun () -> site.UnderWay) = count then full.TrySetResult() |> ignore
+            if lock site (fun () -> site.InFlight) = count then full.TrySetResult() |> ignore
 
             full.Task
 
@@ -58,39 +64,39 @@ let private pipeline =
         [ testCaseTask "have at most as many in flight as the window allows" (fun () ->
               task {
                   use! site = start ()
-                  answersFrom 4 site.State
-                  use client = connect patient [ site.Endpoint ]
+                  holdUntilInFlight 4 site.State
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 4)
-                  let! result = pipeline.RunAsync(records [ for i in 1..40 -> $"k{i}", "v" ], false, none)
+                  let! result = pipeline.RunAsync(records [ for i in 1..40 -> $"k{i}", "v" ], false, noCancellation)
                   Expect.equal (result.Written, result.Failed) (40L, 0L) "all written"
-                  Expect.equal site.State.Concurrency 4 "never more"
+                  Expect.equal site.State.MaxConcurrency 4 "never more"
               })
 
           testCaseTask "have fewer in flight if they are large, and one above the limit is sent alone" (fun () ->
               task {
                   use! site = start ()
                   let size = int (PutPipeline.MaxBytesInFlight / 4L)
-                  answersFrom 3 site.State
-                  use client = connect patient [ site.Endpoint ]
+                  holdUntilInFlight 3 site.State
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 8)
                   let large = String('v', size)
                   // Four of them and their keys are a little more than the bound.
-                  let! result = pipeline.RunAsync(records [ for i in 1..20 -> $"k{i}", large ], false, none)
+                  let! result = pipeline.RunAsync(records [ for i in 1..20 -> $"k{i}", large ], false, noCancellation)
                   Expect.equal (result.Written, result.Failed) (20L, 0L) "all written"
-                  Expect.equal site.State.Concurrency 3 "never more"
-                  let! alone = pipeline.RunAsync(records [ "k", String('v', 5 * size) ], false, none)
+                  Expect.equal site.State.MaxConcurrency 3 "never more"
+                  let! alone = pipeline.RunAsync(records [ "k", String('v', 5 * size) ], false, noCancellation)
                   Expect.equal alone.Failed 0L "larger than the bound"
               })
 
           testCaseTask "keep the order of the records of one key" (fun () ->
               task {
                   use! site = start ()
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 8)
-                  let! result = pipeline.RunAsync(records [ for i in 1..50 -> "k", string i ], false, none)
+                  let! result = pipeline.RunAsync(records [ for i in 1..50 -> "k", string i ], false, noCancellation)
                   Expect.equal result.Written 50L "all written"
                   Expect.equal (site.State.Keys[Bytes.ofText "k"].Value.ToStringUtf8()) "50" "the last one"
-                  Expect.equal site.State.Concurrency 1 "one after the other"
+                  Expect.equal site.State.MaxConcurrency 1 "one after the other"
               })
 
           testCaseTask "stop at a record that is refused, with every record before it written" (fun () ->
@@ -99,9 +105,9 @@ let private pipeline =
 
                   let fault _ key = if numberOf key = 30 then refuseWith StatusCode.FailedPrecondition "no" else Task.CompletedTask
 
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 4)
-                  let! result = stopsAt 30 4 fault site.State (fun records -> pipeline.RunAsync(records, false, none))
+                  let! result = runUntilFault 30 4 fault site.State (fun records -> pipeline.RunAsync(records, false, noCancellation))
                   Expect.equal [ for failure in result.Failures -> failure.Position ] [ 30L ] "the failure"
 
                   for i in 1..29 do
@@ -122,9 +128,9 @@ let private pipeline =
                       | 300 -> refuseWith StatusCode.Unknown "lost"
                       | _ -> Task.CompletedTask
 
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 4)
-                  let! result = stopsAt 300 4 fault site.State (fun records -> pipeline.RunAsync(records, true, none))
+                  let! result = runUntilFault 300 4 fault site.State (fun records -> pipeline.RunAsync(records, true, noCancellation))
                   Expect.equal [ for failure in result.Failures -> failure.Position ] [ 3L; 5L; 300L ] "the failures"
                   Expect.isLessThan result.Written 301L "it stopped at the third"
               })
@@ -136,9 +142,9 @@ let private pipeline =
                   site.State.Fault <-
                       fun _ _ -> if site.State.Calls.Count = 2 then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
 
-                  use client = connect patient [ site.Endpoint ]
-                  let pipeline = PutPipeline(client, "default", 1, RetryFor = patient)
-                  let! result = pipeline.RunAsync(records [ "a", "1"; "b", "1"; "a", "2"; "b", "2" ], true, none)
+                  use client = connect longTimeout [ site.Endpoint ]
+                  let pipeline = PutPipeline(client, "default", 1, RetryFor = longTimeout)
+                  let! result = pipeline.RunAsync(records [ "a", "1"; "b", "1"; "a", "2"; "b", "2" ], true, noCancellation)
                   Expect.equal (result.Written, [ for failure in result.Failures -> failure.Position ]) (3L, [ 4L ]) "written, failed"
               })
 
@@ -148,7 +154,7 @@ let private pipeline =
                   use cancel = new CancellationTokenSource()
                   site.State.Fault <- interruptAt 10 cancel
 
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 4)
                   let! result = pipeline.RunAsync(records [ for i in 1..1000 -> $"k{i}", "v" ], false, cancel.Token)
                   Expect.isTrue result.Cancelled "cancelled"
@@ -160,7 +166,7 @@ let private pipeline =
           testCaseTask "that are cancelled before they begin write nothing, although there is room" (fun () ->
               task {
                   use! site = start ()
-                  use client = connect patient [ site.Endpoint ]
+                  use client = connect longTimeout [ site.Endpoint ]
                   let pipeline = PutPipeline(client, "default", 4)
                   let! result = pipeline.RunAsync(records [ for i in 1..100 -> $"k{i}", "v" ], false, CancellationToken true)
                   Expect.equal (result.Cancelled, result.Written, site.State.Keys.Count) (true, 0L, 0) "cancelled, written, there"

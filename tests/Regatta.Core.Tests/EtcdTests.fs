@@ -13,43 +13,44 @@ open Regatta.Testing.Tables
 /// Keys, versions, create revisions, mod revisions and values have five different orders.
 let private filled () = tableAfter [ put "c" "0"; put "a" "0"; put "b" "2"; put "c" "0"; put "c" "1"; put "a" "3"; put "d" "2" ]
 
-let private selected (selection: Selection) =
-    let page = List.exactlyOne (responses (filled().One(etcd [] [ TxnOp.Select selection ]))) :?> TxnOpResult.Range
+let private selected (selection: EtcdRangeQuery) =
+    let page = List.exactlyOne (responses (filled().ApplyOne(etcd [] [ TxnOp.Select selection ]))) :?> TxnOpResult.Range
     String.concat " " [ for record in page.Records -> text record.Key + text record.Value ], page.More, page.Count
 
 let private reads =
     [ testCase "a read sorts by its target, then by key, before it applies the limit" (fun () ->
           for target, ascending, descending in
-              [ SelectionTarget.Key, "a3 b2 c1 d2", "d c b"
-                SelectionTarget.Version, "b2 d2 a3 c1", "c a d"
-                SelectionTarget.CreateRevision, "c1 a3 b2 d2", "d b a"
-                SelectionTarget.ModRevision, "b2 c1 a3 d2", "d a c"
-                SelectionTarget.Value, "c1 b2 d2 a3", "a d b" ] do
-              Expect.equal (selected (Selection(everything, 4L, Target = target))) (ascending, false, 4L) $"by {target}"
-              let lastKeys = Selection(everything, 3L, 0L, true, Target = target, Order = SelectionOrder.Descending)
+              [ EtcdSortTarget.Key, "a3 b2 c1 d2", "d c b"
+                EtcdSortTarget.Version, "b2 d2 a3 c1", "c a d"
+                EtcdSortTarget.CreateRevision, "c1 a3 b2 d2", "d b a"
+                EtcdSortTarget.ModRevision, "b2 c1 a3 d2", "d a c"
+                EtcdSortTarget.Value, "c1 b2 d2 a3", "a d b" ] do
+              Expect.equal (selected (EtcdRangeQuery(allKeys, 4L, Target = target))) (ascending, false, 4L) $"by {target}"
+              let lastKeys = EtcdRangeQuery(allKeys, 3L, 0L, true, Target = target, Order = EtcdSortOrder.Descending)
               Expect.equal (selected lastKeys) (descending, true, 4L) $"by {target}, descending")
 
       testCase "revision filters include both ends, and do not change the count" (fun () ->
-          Expect.equal (selected (Selection(everything, MinModRevision = 5L, MaxModRevision = 6L))) ("a3 c1", false, 4L) "mod"
-          Expect.equal (selected (Selection(everything, MinCreateRevision = 2L, MaxCreateRevision = 3L))) ("a3 b2", false, 4L) "create")
+          Expect.equal (selected (EtcdRangeQuery(allKeys, MinModRevision = 5L, MaxModRevision = 6L))) ("a3 c1", false, 4L) "mod"
+          Expect.equal (selected (EtcdRangeQuery(allKeys, MinCreateRevision = 2L, MaxCreateRevision = 3L))) ("a3 b2", false, 4L) "create")
 
       testCase "a read works in steps, and is refused if the records that it keeps are too large" (fun () ->
           use view = filled().Store.OpenView()
 
-          let steps most selection =
-              use reader = new SelectionReader(view, selection, most)
+          let steps limit selection =
+              use reader = new EtcdRangeReader(view, selection, limit)
               stepsUntil (fun () -> reader.Advance 1L)
 
           // A record counts 48 bytes, its key and its value.
-          for size, selection in [ 200L, Selection everything; 100L, Selection(everything, 2L); 196L, Selection(everything, 0L, 0L, true) ] do
+          for size, selection in
+              [ 200L, EtcdRangeQuery allKeys; 100L, EtcdRangeQuery(allKeys, 2L); 196L, EtcdRangeQuery(allKeys, 0L, 0L, true) ] do
               Expect.equal (steps size selection) 5 "one step for each record, and one for the end"
-              throws<AnswerTooLargeException> $"more than {size - 1L} bytes" (fun () -> steps (size - 1L) selection |> ignore))
+              throws<ResponseTooLargeException> $"more than {size - 1L} bytes" (fun () -> steps (size - 1L) selection |> ignore))
 
       testCase "a read-only transaction is refused outside the kept revisions, and one that writes is not evaluated" (fun () ->
           use view = filled().Store.OpenView()
 
           let refusal compacted revision =
-              match TableQueries.EvaluateEtcd(view, etcd [] [ TxnOp.Select(Selection(everything, 0L, revision)) ], compacted) with
+              match TableQueries.EvaluateEtcd(view, etcd [] [ TxnOp.Select(EtcdRangeQuery(allKeys, 0L, revision)) ], compacted) with
               | :? TxnRefusedResult as refused -> string refused.Reason
               | _ -> ""
 
@@ -59,7 +60,7 @@ let private reads =
               "from 3"
 
           Expect.equal (List.map (refusal 0L) [ -2L; -1L ]) [ "Compacted"; "" ] "before the first compaction"
-          let writes = etcd [] [ TxnOp.Select(Selection everything); putOp "a" "" ]
+          let writes = etcd [] [ TxnOp.Select(EtcdRangeQuery allKeys); putOp "a" "" ]
           throws<ArgumentException> "that writes" (fun () -> TableQueries.EvaluateEtcd(view, writes, 0L) |> ignore)) ]
 
 let private leased key lease : TableCommand = etcd [] [ TxnOp.Put(bytes key, bytes "v", false, Lease = lease) ]
@@ -73,47 +74,47 @@ let private leases =
 
           let expires (term, granted) =
               table.Restart()
-              table.One(RevokeLeaseCommand(7L, term, granted)) :? AcceptedResult
+              table.ApplyOne(RevokeLeaseCommand(7L, term, granted)) :? AcceptedResult
 
           Expect.equal (List.map expires [ 2L, 1L; 1L, 2L; 1L, 1L; 1L, 1L ]) [ false; false; true; false ] "accepted"
           Expect.equal (table.Content, table.Applied.Revision) ([ "b", (2L, 3L, 2L), "free" ], 4L) "content and revision")
 
       testCase "a lease keeps its keys across a history break, and is marked as older" (fun () ->
           let table = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; BreakCommand(100L, SiteEpoch(), incarnation) ]
-          Expect.equal (Seq.exactlyOne (table.Store.ReadLeases false)).Granted TableLease.BeforeBreak "the mark"
-          table.One(RevokeLeaseCommand(7L, 0L, 0L)) |> ignore
+          Expect.equal (Seq.exactlyOne (table.Store.ReadLeases false)).GrantIndex TableLease.GrantedBeforeBreak "the mark"
+          table.ApplyOne(RevokeLeaseCommand(7L, 0L, 0L)) |> ignore
           Expect.isEmpty table.Content "content after the lease has ended")
 
       testCase "a follower site has a lease from its first key to its last" (fun () ->
-          for removal in [ put "b" "free"; delete (single "b"); delete everything ] do
+          for removal in [ put "b" "free"; delete (single "b"); delete allKeys ] do
               let leader = tableAfter [ GrantLeaseCommand(7L, 5L); leased "a" 7L; leased "b" 7L; delete (single "a"); leased "b" 7L ]
               let follower = TableUnderTest()
               follower.Follow leader
               Expect.equal (leasesOf follower) [ 7L, 5L, [ "b" ] ] "with a key"
-              leader.One removal |> ignore
+              leader.ApplyOne removal |> ignore
               follower.Follow leader
               Expect.equal (leasesOf leader, leasesOf follower) ([ 7L, 5L, [] ], []) "without keys") ]
 
 let tests = testList "etcd's API" (reads @ leases)
 
 let private run steps =
-    let table, follower, counted, scanned = TableUnderTest(), TableUnderTest(), SizeCounter(), SizeCounter()
+    let table, follower, counted, scanned = TableUnderTest(), TableUnderTest(), TableSizeCounter(), TableSizeCounter()
     table.Memory.KeepsHistory <- true
-    table.Store.StartCounting(counted).Dispose()
+    table.Store.StartCountingSize(counted).Dispose()
 
     let execute command =
         Expect.equal (int (EntryWriter.Measure command)) ((payload [ command ]).Length - EntryWriter.HeaderBytes) "the command's size"
-        CommandResultEncoding.Decode(CommandResultEncoding.Encode(table.One command))
+        CommandResultEncoding.Decode(CommandResultEncoding.Encode(table.ApplyOne command))
 
     EtcdModel.run (fun () -> table.Store) execute (fun _ -> table.Restart()) steps
     Expect.equal table.Memory.OpenHandles 0 "open handles"
     follower.Follow table
     Expect.equal follower.Applied.Chain table.Applied.Chain "the history of a follower site"
-    use cursor = table.Store.Latest.Scan everything
+    use cursor = table.Store.LatestView.Scan allKeys
     Expect.equal (stepsUntil (fun () -> SizeScan.Advance(cursor, scanned, 1L))) (table.Content.Length + 1) "steps of a size scan"
 
     let size =
-        table.Content |> List.sumBy (fun (key, _, value) -> int64 (SizeCounter.RecordOverhead + key.Length + value.Length))
+        table.Content |> List.sumBy (fun (key, _, value) -> int64 (TableSizeCounter.RecordOverhead + key.Length + value.Length))
 
     Expect.equal (counted.Bytes, scanned.Bytes) (size, size) "the table's size"
 

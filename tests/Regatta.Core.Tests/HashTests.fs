@@ -93,25 +93,25 @@ let tests =
               (fun (first, second) -> Expect.equal (hash first = hash second) (first = second) "hashes as the records")
 
           testCase "does not depend on the order of writes" (fun () ->
-              let together = after [ doing [ putOp "a" "1"; putOp "b" "2" ]; put "a" "3" ]
-              let apart = TableUnderTest()
+              let together = after [ txnOf [ putOp "a" "1"; putOp "b" "2" ]; put "a" "3" ]
+              let separate = TableUnderTest()
 
-              for command in [ doing [ putOp "b" "2"; putOp "a" "0"; putOp "a" "1" ]; put "a" "3" ] do
-                  apart.One command |> ignore
+              for command in [ txnOf [ putOp "b" "2"; putOp "a" "0"; putOp "a" "1" ]; put "a" "3" ] do
+                  separate.ApplyOne command |> ignore
 
               // A put of the same key twice in one revision counts as two in its version.
-              Expect.notEqual (hashOf apart) (hashOf together) "a version differs"
+              Expect.notEqual (hashOf separate) (hashOf together) "a version differs"
               let other = TableUnderTest()
 
-              for command in [ doing [ putOp "b" "2"; putOp "a" "1" ]; put "a" "3"; delete (single "none"); DummyCommand() ] do
-                  other.One command |> ignore
+              for command in [ txnOf [ putOp "b" "2"; putOp "a" "1" ]; put "a" "3"; delete (single "none"); DummyCommand() ] do
+                  other.ApplyOne command |> ignore
 
               Expect.equal (hashOf other) (hashOf together) "other entries, another order within a revision, a later revision of the table")
 
           testCase "of an empty table is that of no bytes" (fun () ->
               let expected = IO.Hashing.XxHash128.HashToUInt128(ReadOnlySpan<byte>.Empty, 0L)
               Expect.equal (hashOf (TableUnderTest())) (TableHash expected) "a new one"
-              Expect.equal (hashOf (after [ put "a" "1"; delete everything ])) (TableHash expected) "one that was emptied")
+              Expect.equal (hashOf (after [ put "a" "1"; delete allKeys ])) (TableHash expected) "one that was emptied")
 
           testCase "has a fixed value, so that nodes of two builds can be compared" (fun () ->
               Expect.equal

@@ -33,4 +33,4 @@ let tests =
               let time = LateTimers()
               let limit = new TimeLimit(TimeSpan.FromSeconds 2., time, ReadOnlySpan())
               limit.Dispose()
-              time.RingAll() ]
+              time.FireAll() ]

@@ -72,15 +72,15 @@ let tests =
 
                           let writer (id: int) =
                               task {
-                                  let mutable going = true
+                                  let mutable isRunning = true
                                   let mutable i = 0
 
-                                  while going do
+                                  while isRunning do
                                       let key, value = $"w{id}-{i}", $"v{i}"
                                       i <- i + 1
                                       let! status = Status.ofCall (node.Put("t", key, value))
 
-                                      if status.StatusCode = StatusCode.OK then acknowledged[key] <- value else going <- false
+                                      if status.StatusCode = StatusCode.OK then acknowledged[key] <- value else isRunning <- false
                               }
 
                           let writers = Task.WhenAll [ for id in 1..16 -> writer id ]
@@ -123,16 +123,16 @@ let tests =
 
           Nodes.test "of a single-node site cannot be started as one of several, and vice versa" (fun () ->
               task {
-                  use alone = new Scratch()
+                  use singleNodeDir = new Scratch()
                   let members = "raft.initial-members", "1=127.0.0.1:1,2=127.0.0.1:2,3=127.0.0.1:3"
 
                   do!
                       task {
-                          use! _ = Nodes.start alone.Path []
+                          use! _ = Nodes.start singleNodeDir.Path []
                           ()
                       }
 
-                  let! refusal = startFails alone.Path [ members ]
+                  let! refusal = startFails singleNodeDir.Path [ members ]
                   Expect.stringContains refusal "belongs to a site of one node" "why"
                   use together = new Scratch()
 
@@ -143,7 +143,7 @@ let tests =
                           1L
                       ))
                       (fun directory ->
-                          directory.Join(Guid.NewGuid(), Collections.Immutable.ImmutableArray.Create(directory.Identity.Store)))
+                          directory.Join(Guid.NewGuid(), Collections.Immutable.ImmutableArray.Create(directory.Identity.StoreId)))
 
                   let! refusal = startFails together.Path []
                   Expect.stringContains refusal "belongs to a site of several nodes" "why"
@@ -155,11 +155,11 @@ let tests =
                   use! node = Nodes.start scratch.Path [ "tables.names", "t"; "api.default-deadline", "1h" ]
                   node.Host.Set("t", Hangs)
                   let call = Status.ofCall (node.Put("t", "k", "v"))
-                  let mutable come = false
+                  let mutable hasArrived = false
 
-                  while not come do
+                  while not hasArrived do
                       let! _, metrics = node.Rest "/metrics"
-                      come <- metrics.Contains putsStarted
+                      hasArrived <- metrics.Contains putsStarted
 
                   use cut = new CancellationTokenSource()
                   let stop = node.Node.StopAsync cut.Token
@@ -201,12 +201,12 @@ let tests =
               task {
                   use scratch = new Scratch()
                   use! node = Nodes.start scratch.Path []
-                  let catalogue = node.Node.Parts.GetRequiredService<TableCatalogue>()
+                  let catalogue = node.Node.Services.GetRequiredService<TableCatalogue>()
                   let damage = Regatta.Core.PutCommand(ReadOnlyMemory "access/rule/a"B, ReadOnlyMemory "not a rule"B, false)
                   let! _ = catalogue.Group.ProposeAsync(damage, CancellationToken.None)
                   let! exit = node.Node.Stopped
                   Expect.equal exit.Code 1 "a failure"
-                  Expect.stringContains exit.Reason "the background loop AccessControl failed" "the cause"
+                  Expect.stringContains exit.Reason "the background loop AccessPolicyCache failed" "the cause"
               })
 
           Nodes.test "notices a failed loop beside one that still runs" (fun () ->
@@ -235,9 +235,9 @@ let tests =
                   use scratch = new Scratch()
                   use other = new Scratch()
                   use! first = Nodes.start other.Path []
-                  let taken = first.Node.ApiAddress.ToString()
-                  let! message = startFails scratch.Path [ "api.address", taken ]
-                  Expect.stringContains message $"api.address: cannot listen on {taken}" "which option, which address"
+                  let usedAddress = first.Node.ApiAddress.ToString()
+                  let! message = startFails scratch.Path [ "api.address", usedAddress ]
+                  Expect.stringContains message $"api.address: cannot listen on {usedAddress}" "which option, which address"
                   use! _ = Nodes.start scratch.Path []
                   ()
               })
@@ -264,13 +264,13 @@ let tests =
                   }))
 
           Nodes.test "runs together with others in one process" (fun () ->
-              Nodes.using [ "tables.names", "t" ] (fun one ->
-                  Nodes.using [ "tables.names", "t"; "raft.node-id", "2" ] (fun two ->
+              Nodes.using [ "tables.names", "t" ] (fun first ->
+                  Nodes.using [ "tables.names", "t"; "raft.node-id", "2" ] (fun second ->
                       task {
-                          let! _ = one.Put("t", "k", "one")
-                          let! value = two.Get("t", "k")
+                          let! _ = first.Put("t", "k", "one")
+                          let! value = second.Get("t", "k")
                           Expect.isNone value "they share nothing"
-                          let! reply = two.Clients.Cluster.MemberListAsync(MemberListRequest())
+                          let! reply = second.Clients.Cluster.MemberListAsync(MemberListRequest())
                           Expect.equal (reply.Members[0].Id, reply.Members[0].Name) ("2", "node-2") "each is itself"
                       })))
 
@@ -334,7 +334,7 @@ let tests =
                       let! code, text = node.Rest "/metrics"
                       Expect.equal code 200 "status"
                       let lines = text.Split('\n', StringSplitOptions.RemoveEmptyEntries)
-                      let group = (node.Host :> IGroupHost).OnDisk |> Seq.max
+                      let group = (node.Host :> IGroupHost).GroupsOnDisk |> Seq.max
                       Expect.contains lines $"regatta_table_revision{{shard_id=\"{group}\",table=\"t\"}} 1" "a gauge of a table"
                       Expect.contains lines "regatta_ready 1" "a gauge of the node"
                       Expect.contains lines putsStarted "started"

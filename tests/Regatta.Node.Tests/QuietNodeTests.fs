@@ -10,7 +10,7 @@ open Regatta.Node.Options
 open Regatta.Platform
 open Regatta.Server.Calls
 
-let private aligned (pause: int64) now = int64 (SharedTicks.Align(TimeSpan.FromMilliseconds pause, now).TotalMilliseconds)
+let private aligned (pause: int64) now = int64 (TimerAlignment.Align(TimeSpan.FromMilliseconds pause, now).TotalMilliseconds)
 
 let private clock = BootClock.Instance
 let private never = Timeout.InfiniteTimeSpan
@@ -31,9 +31,9 @@ let private timers =
 
             let fires (delay: int) =
                 task {
-                    let began, fired = clock.GetTimestamp(), TaskCompletionSource<TimeSpan>()
-                    let note _ = if not (fired.TrySetResult(clock.GetElapsedTime began)) then count.Invoke null
-                    clock.CreateTimer(note, null, ms 100_000, never).Change(ms delay, never) |> ignore
+                    let startedAt, fired = clock.GetTimestamp(), TaskCompletionSource<TimeSpan>()
+                    let onFired _ = if not (fired.TrySetResult(clock.GetElapsedTime startedAt)) then count.Invoke null
+                    clock.CreateTimer(onFired, null, ms 100_000, never).Change(ms delay, never) |> ignore
                     let! elapsed = fired.Task
                     Expect.isGreaterThanOrEqual elapsed (ms delay) "the delay"
                 }
@@ -51,10 +51,11 @@ let private timers =
 let private deadlines =
     testCase "a call's deadline is reused with any clock, unless its timer may have fired" (fun () ->
         let time = FakeTimeProvider()
-        let pool = CallDeadlines(ms 1000, time)
+        let pool = CallDeadlinePool(ms 1000, time)
         // A call that cleans up has neither a deadline nor a caller.
         let call =
-            Runtime.CompilerServices.RuntimeHelpers.GetUninitializedObject typeof<Regatta.Api.Transport.GrpcCall> |> unbox<Call>
+            Runtime.CompilerServices.RuntimeHelpers.GetUninitializedObject typeof<Regatta.Api.Transport.IncomingGrpcCall>
+            |> unbox<Call>
 
         call.IsCleaningUp <- true
 
@@ -71,8 +72,8 @@ let private deadlines =
 
 let private turns =
     testTask "large updates take turns, and a turn that is held up ends once, by itself" {
-        let budget, time = Regatta.Api.RemoteSites.CreditBudget 1_000_000L, FakeTimeProvider()
-        let take () = budget.TakeTurnAsync(time, CancellationToken.None)
+        let budget, time = Regatta.Api.RemoteSites.ReplicationFlowControl 1_000_000L, FakeTimeProvider()
+        let take () = budget.AcquireDecodePermitAsync(time, CancellationToken.None)
         let! (first: IDisposable) = take ()
         let second = take ()
         Expect.isFalse second.IsCompleted "the second turn"
@@ -101,12 +102,12 @@ let tests =
           testCase "work that begins just after its tick keeps its period" (fun () -> Expect.equal (aligned 990L 5L) 995L "the pause")
 
           testCase "a small container limits the messages of other sites, but takes every usual request" (fun () ->
-              let limit (heap: int64) = MemoryBudgets.Fit(NodeOptions(), heap <<< 20).ReplicationMaxReceiveBytes >>> 20
+              let limit (heap: int64) = MemoryBudgets.ScaleToMemory(NodeOptions(), heap <<< 20).ReplicationMaxReceiveBytes >>> 20
               Expect.equal (List.map limit [ 16L; 144L; 384L; 768L ]) [ 8L; 8L; 29L; 64L ] "MiB")
 
           testCase "caches and write buffers shrink with a container below 1 GiB, and the block cache grows above it" (fun () ->
               let sizes (container: int64) =
-                  let options = MemoryBudgets.Fit(NodeOptions(), (container <<< 20) * 3L / 4L)
+                  let options = MemoryBudgets.ScaleToMemory(NodeOptions(), (container <<< 20) * 3L / 4L)
                   let storage, log = options.Storage, options.Log
 
                   [ storage.BlockCacheBytes; storage.WriteBufferBytes; log.BlockCacheBytes; log.WriteBufferBytes ]

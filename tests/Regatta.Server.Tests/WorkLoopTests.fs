@@ -11,7 +11,7 @@ let tests =
     testCaseTask "a loop shows in health once it has failed for 30 seconds, and until a pass succeeds" (fun () ->
         task {
             use stopping = new CancellationTokenSource()
-            let listed, again = ResizeArray<string>(), Signal()
+            let listed, again = ResizeArray<string>(), WakeAllSignal()
 
             // Each pass takes 15 seconds.
             let time =
@@ -26,6 +26,11 @@ let tests =
                 if listed.Count = 5 then stopping.Cancel()
                 if listed.Count <= 3 then failwith "broken" else Task.FromResult Timeout.InfiniteTimeSpan
 
-            do! loops.RunAsync("Purger", fun () -> WorkLoop.RunAsync(Func<_, _> pass, [| again |], time, NullLogger.Instance, stopping.Token))
+            do!
+                loops.RunAsync(
+                    "Purger",
+                    fun () -> WorkLoop.RunAsync(Func<_, _> pass, [| again |], time, NullLogger.Instance, stopping.Token)
+                )
+
             Expect.sequenceEqual listed [ ""; ""; ""; "(Purger, broken)"; "" ] "the list before each pass"
         })

@@ -38,9 +38,9 @@ let private safetyStates =
       "joined"
       "join refused"
       "rehearsed"
-      "TableEraser.LogErased"
+      "ExcludedTableEraser.LogErased"
       "TableReconciler.LogQuarantined"
-      "TablesStart.LogNoMajority"
+      "TablesStartup.LogNoMajority"
       "UpstreamSelector.LogCycle"
       "UpstreamSelector.LogMoved" ]
 

@@ -40,7 +40,7 @@ type private ClientInterceptor(journal: Journal, node: Node, sessionWrites: Dict
         let began = journal.History.Now
 
         let completed () =
-            if call.GetStatus().StatusCode = StatusCode.NotFound && table = Layout.kept then
+            if call.GetStatus().StatusCode = StatusCode.NotFound && table = Layout.permanentTable then
                 journal.Fail("missing table", $"{node.Name} says: {call.GetStatus().Detail}")
             elif call.ResponseAsync.IsCompletedSuccessfully then
                 match box request, box call.ResponseAsync.Result with
@@ -144,7 +144,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member fleet.Repeat(pause: float, stop: Threading.CancellationToken, call: unit -> Task<unit>) : Task =
         task {
             while not stop.IsCancellationRequested do
-                let! _ = Calls.attempt call
+                let! _ = Calls.tryCall call
                 do! fleet.Sleep(2.0 * pause * world.Scheduler.Random.NextDouble())
         }
 
@@ -219,7 +219,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
 
             if plan.Has Feature.Tls && plan.Steps |> List.exists (fun (step, _) -> step.IsJoin) then addJoinAuthority ()
             do! sites.Head.StartAsync()
-            let! _ = (V1Table(endpoints.Head, Layout.kept, "") :> ITableClient).Put(Layout.anchor, "")
+            let! _ = (V1Table(endpoints.Head, Layout.permanentTable, "") :> ITableClient).Put(Layout.anchorKey, "")
             let! created = Tokens.create endpoints.Head
             tokens <- created
             do! fleet.Sleep 0.1

@@ -61,7 +61,7 @@ type Journal(world: World, isVerbose: bool) =
     /// The first one of each check.
     member _.Findings = List.ofSeq findings
 
-    /// The names of the log's events, and what `Reach` has added.
+    /// The names of the log's events, and what `ReachabilityChanged` has added.
     member _.Reached: IReadOnlySet<string> = reached
 
     member _.Exemptions = exemptions

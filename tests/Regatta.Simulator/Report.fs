@@ -14,8 +14,8 @@ let private callOf (entry: Entry) : Call option =
     | Locked(table, fence) -> Some("lock", table, fence)
     | _ -> None
     |> Option.map (fun (kind, what, revision) ->
-        { Client = entry.By
-          Node = Array.last (entry.By.Split ' ')
+        { Client = entry.Actor
+          Node = Array.last (entry.Actor.Split ' ')
           Kind = kind
           What = what
           Answer = $"revision {revision}"
@@ -23,7 +23,7 @@ let private callOf (entry: Entry) : Call option =
           Began = float entry.During.Began / 1e6
           Ended = float entry.During.Ended / 1e6 })
 
-let private rates (calls: Call list) : Second list =
+let private rates (calls: Call list) : RateSample list =
     [ for (second, kind), ended in calls |> List.groupBy (fun call -> int call.Ended, call.Kind) do
           let times = List.sort [ for call in ended -> 1000.0 * (call.Ended - call.Began) ]
 

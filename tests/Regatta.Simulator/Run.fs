@@ -79,7 +79,7 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         Answers.check fleet oracle votes models nemesis.Revocations
     }
 
-/// NextChange reports a wait that only its poll has ended.
+/// ChangeWaiter reports a wait that only its poll has ended.
 let private failOnMissedSignals (journal: Journal) =
     let listener = new ActivityListener(ShouldListenTo = fun source -> source.Name = "Regatta.MissedSignals")
 

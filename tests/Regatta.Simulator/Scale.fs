@@ -48,7 +48,7 @@ let private scenario (world: World) (count: int) (seconds: int) : Task =
         let sleep (seconds: float) = Task.Delay(TimeSpan.FromSeconds seconds, world.Clock)
         let sites = Array.init count (fun number -> world.AddSite($"site{number}", 1, (number = 0)))
         let connect (site: Site) = site.NewClient("client").Dial(site.Nodes[0], Node.ApiPort)
-        let options () = Calls.timed world.Clock 5.0 ""
+        let options () = Calls.withDeadline world.Clock 5.0 ""
         let table, leader = Calls.bytes "default", connect sites[0]
         sites[0].Options[ "tables.names" ] <- "default"
 

@@ -31,12 +31,12 @@ let entry value create modified version : Entry = { Value = b value; CreateRevis
 
 let kv key entry : KeyValue = { Key = b key; Entry = entry }
 
-let ask state query =
+let runQuery state query =
     match (Table.query state query).Response with
     | Response.Range answer -> answer
     | other -> failtestf "a range was answered with %A" other
 
-let range state op = ask state (Query.Range(op, RevisionFilter.None))
+let range state op = runQuery state (Query.Range(op, RevisionFilter.None))
 let select state range' = range state (rangeOp range')
-let keysOf (answer: RangeAnswer) = answer.Kvs |> List.map _.Key
+let keysOf (answer: RangeReply) = answer.Kvs |> List.map _.Key
 let texts keys = List.map b keys

@@ -7,22 +7,22 @@ open Regatta.Spec.Tests.Build
 open Regatta.Testing
 
 /// The order of byte strings, said once more in the plainest way.
-let rec private plainly (a: byte list) (b: byte list) =
+let rec private referenceCompare (a: byte list) (b: byte list) =
     match a, b with
     | [], [] -> 0
     | [], _ -> -1
     | _, [] -> 1
     | x :: _, y :: _ when x <> y -> if int x < int y then -1 else 1
-    | _ :: a, _ :: b -> plainly a b
+    | _ :: a, _ :: b -> referenceCompare a b
 
 let private twoStrings =
-    let one =
+    let anyBytes =
         Gen.oneof
             [ Generate.key
               Generate.value
               Gen.listOf (Gen.elements [ 0uy; 1uy; 0x7fuy; 0x80uy; 0xffuy ]) |> Gen.map (Array.ofList >> Bytes.OfArray) ]
 
-    Gen.two one
+    Gen.two anyBytes
 
 let tests =
     testList
@@ -48,7 +48,7 @@ let tests =
               twoStrings
               (fun _ -> Seq.empty)
               (fun (a, b) ->
-                  let expected = plainly (List.ofArray (a.ToArray())) (List.ofArray (b.ToArray()))
+                  let expected = referenceCompare (List.ofArray (a.ToArray())) (List.ofArray (b.ToArray()))
                   Expect.equal (sign (compare a b)) expected "the order"
                   Expect.equal (a = b) (expected = 0) "equality"
                   Expect.isTrue (a <> b || hash a = hash b) "equal strings have equal hashes")

@@ -59,17 +59,17 @@ let private records =
               Expect.equal (Changelog.since 4L state.Changelog) (Ok []) "from the next")
 
           testCase "returns its oldest revision when a compacted one is requested" (fun () ->
-              let trimmed = (Table.trim 3L state).Changelog
+              let trimmed = (Table.compact 3L state).Changelog
               Expect.equal (Changelog.since 2L trimmed) (Error(ChangelogError.Compacted 3L)) "trimmed"
               Expect.equal (Changelog.since 5L trimmed) (Error(ChangelogError.Ahead 3L)) "not there yet")
 
           testCase "continues with the next revision after it was compacted completely" (fun () ->
-              let state = run [ put "b" "1" ] (Table.trim 100L state)
+              let state = run [ put "b" "1" ] (Table.compact 100L state)
               Expect.equal state.Changelog.Oldest 4L "the oldest retained"
               Expect.equal (Changelog.since 4L state.Changelog) (Ok [ 4L, [ Effect.Put(b "b", entry "1" 4L 4L 1L) ] ]) "the new one")
 
           testCase "never returns compacted records" (fun () ->
-              Expect.equal (state |> Table.trim 3L |> Table.trim 1L) (Table.trim 3L state) "a lower bound")
+              Expect.equal (state |> Table.compact 3L |> Table.compact 1L) (Table.compact 3L state) "a lower bound")
 
           testCase "accepts only the next revision" (fun () ->
               Expect.throwsT<System.ArgumentException> (fun () -> Changelog.add 5L [] state.Changelog |> ignore) "a gap"
@@ -98,7 +98,7 @@ let private watches =
               Expect.equal (Changelog.watch range 2L changelog) (Ok expected.Tail) "from the second")
 
           testCase "from a compacted revision returns the oldest one" (fun () ->
-              let error = Changelog.watch range 2L (Changelog.trim 3L changelog)
+              let error = Changelog.watch range 2L (Changelog.compact 3L changelog)
               Expect.equal error (Error(ChangelogError.Compacted 3L)) "compacted") ]
 
 let tests = testList "changes" [ kinds; records; watches ]

@@ -14,9 +14,11 @@ let private operands =
 let private state =
     after [ put "a" "x"; Command.Put { Key = b "b"; Value = raw [ 0x80 ]; PrevKv = false }; put "a" "y"; put "a" "m" ]
 
-let private holding compare' operand = relations |> List.filter (fun relation -> Reading.holds (compare' relation operand) state.Entries)
-let private ofA operand = holding (compareKey "a") operand
-let private ofMissing operand = holding (compareKey "x") operand
+let private trueRelations compare' operand =
+    relations |> List.filter (fun relation -> Reading.holds (compare' relation operand) state.Entries)
+
+let private ofA operand = trueRelations (compareKey "a") operand
+let private ofMissing operand = trueRelations (compareKey "x") operand
 
 let private number name operand stored =
     testCase $"{name} compares with the stored number on the left, signed" (fun () ->
@@ -40,7 +42,7 @@ let private single =
               Expect.equal (ofA (Operand.Value(b "c"))) [ Relation.NotEqual; Relation.Greater ] "m > c"
               Expect.equal (ofA (Operand.Value(b "mm"))) [ Relation.NotEqual; Relation.Less ] "m < mm"
               Expect.equal (ofA (Operand.Value(b ""))) [ Relation.NotEqual; Relation.Greater ] "m > the empty value"
-              let ofB = holding (compareKey "b") (Operand.Value(raw [ 0x7f ]))
+              let ofB = trueRelations (compareKey "b") (Operand.Value(raw [ 0x7f ]))
               Expect.equal ofB [ Relation.NotEqual; Relation.Greater ] "80 > 7f: bytes have no sign")
 
           number "VERSION" Operand.Version 3L
@@ -88,11 +90,11 @@ let private ranges =
           testCase "without keys is false, whatever the target and the relation" (fun () ->
               for range in [ KeyRange.between (b "x") (b "y"); KeyRange.between (b "b") (b "a"); KeyRange.from (b "c") ] do
                   for operand in operands do
-                      Expect.isEmpty (holding (compareRange range) operand) $"{operand} over {range}")
+                      Expect.isEmpty (trueRelations (compareRange range) operand) $"{operand} over {range}")
 
           testCase "with one missing key is still a range: it is not compared as 0" (fun () ->
               let range = KeyRange.between (b "x") (b "x\000")
-              Expect.isEmpty (holding (compareRange range) (Operand.Version 0L)) "[x, x0)"
+              Expect.isEmpty (trueRelations (compareRange range) (Operand.Version 0L)) "[x, x0)"
               Expect.equal (ofMissing (Operand.Version 0L)) [ Relation.Equal ] "x") ]
 
 let tests = testList "compares" [ single; ranges ]

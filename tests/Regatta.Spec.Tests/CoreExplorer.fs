@@ -26,7 +26,7 @@ type Bounds =
         MaxLog: int64
         MaxInFlight: int
         /// Who leads term 1 at the beginning; 0: nobody.
-        First: int
+        FirstLeader: int
     }
 
 /// From index 1 on.
@@ -39,7 +39,7 @@ type Node =
         /// What survives a crash.
         Disk: Log
         /// The write that runs, and whether the log was not truncated since it began.
-        Writing: (LogExtent * Log) voption
+        Writing: (LogEndMarker * Log) voption
     }
 
 [<NoEquality; NoComparison>]
@@ -49,18 +49,18 @@ type State =
         /// Messages that may still arrive, by their texts.
         Net: Map<string, Message>
         /// By term, from 1 on.
-        Winners: NodeSet array
+        LeadersOf: NodeSet array
         /// What was acknowledged to clients.
-        Kept: Log
+        Acknowledged: Log
         Alarm: bool
     }
 
-let private logOf (core: RaftCore) : Log = List.ofSeq (core.Log.Headers(1L, core.Log.Last))
+let private logOf (core: RaftCore) : Log = List.ofSeq (core.Log.GetHeaders(1L, core.Log.LastIndex))
 
 let private newCore (bounds: Bounds) id (hardState: HardState) (log: Log) =
     let members = if bounds.Voters.Contains id then Membership bounds.Voters else Membership()
-    let options = CoreOptions(MaxEntriesPerMessage = 1, MaxEntriesInFlight = bounds.MaxInFlight)
-    RaftCore(id, hardState, LogIndex(0L, 0L, members, log), 0L, options)
+    let options = FlowControlOptions(MaxEntriesPerMessage = 1, MaxEntriesInFlight = bounds.MaxInFlight)
+    RaftCore(id, hardState, LogTermIndex(0L, 0L, members, log), 0L, options)
 
 /// Elects the first leader, if there is to be one, and waits until all follow it.
 let private elect (cores: RaftCore array) first =
@@ -81,13 +81,14 @@ let private elect (cores: RaftCore array) first =
 
 let initial (bounds: Bounds) =
     let cores = [| for id in 1 .. bounds.Size -> newCore bounds id (HardState(0L, 0)) [] |]
-    elect cores bounds.First
+    elect cores bounds.FirstLeader
 
     { Nodes = [| for core in cores -> { Core = core; Disk = []; Writing = ValueNone } |]
       Net = Map.empty
-      Winners =
-        [| for term in 1L .. bounds.MaxTerm -> if term = 1L && bounds.First <> 0 then NodeSet.Of [ bounds.First ] else NodeSet.Empty |]
-      Kept = []
+      LeadersOf =
+        [| for term in 1L .. bounds.MaxTerm ->
+               if term = 1L && bounds.FirstLeader <> 0 then NodeSet.Of [ bounds.FirstLeader ] else NodeSet.Empty |]
+      Acknowledged = []
       Alarm = false }
 
 let private number (text: StringBuilder) (value: int64) = text.Append(char (value + 1L)) |> ignore
@@ -97,7 +98,7 @@ let private header text (entry: EntryHeader) =
     number text (int64 entry.Membership.Voters.Bits)
     number text (int64 entry.Membership.Learners.Bits)
 
-let private textOf (message: Message) =
+let private messageKey (message: Message) =
     let text = StringBuilder()
 
     for value in
@@ -119,14 +120,14 @@ let private textOf (message: Message) =
 
 /// A message of a former term says only that its receiver's term is greater, which it may hear at any time. A candidate cannot get a vote that was given, and a reply to a node that does not ask
 /// says nothing.
-let private matters (nodes: Node array) (message: Message) =
+let private isRelevant (nodes: Node array) (message: Message) =
     let receiver = nodes[message.To - 1].Core
 
     message.Term >= receiver.Term
     && match message.Kind with
        | MessageKind.NewTerm -> false
        | MessageKind.Vote -> message.Term > receiver.Term || receiver.HardState.Vote = 0
-       | MessageKind.VoteReply -> message.IsGranted && receiver.Role = Role.Candidate && not (receiver.Votes.Contains message.From)
+       | MessageKind.VoteReply -> message.IsGranted && receiver.Role = Role.Candidate && not (receiver.GrantedVotes.Contains message.From)
        | MessageKind.AppendReply -> receiver.Role = Role.Leader
        | _ -> true
 
@@ -142,54 +143,57 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
     let node id = state.Nodes[id - 1]
 
     /// A node goes on with a changed core, and sends what is due.
-    let settle id (node: Node) =
+    let updateNode id (node: Node) =
         let core = node.Core
 
         match fault, core.Role with
         | AcknowledgesBeforeTheSync, Role.Follower
-        | CountsItsOwnLogBeforeTheSync, Role.Leader -> core.Persisted core.Extent
+        | CountsItsOwnLogBeforeTheSync, Role.Leader -> core.OnPersisted core.LogEnd
         | _ -> ()
 
         let sent = List<Message>()
         core.TakeMessages sent
         let nodes = Array.updateAt (id - 1) node state.Nodes
-        let net = Seq.fold (fun net message -> Map.add (textOf message) message net) state.Net sent
+        let net = Seq.fold (fun net message -> Map.add (messageKey message) message net) state.Net sent
 
         { state with
             Nodes = nodes
-            Net = Map.filter (fun _ message -> matters nodes message) net
-            Winners =
+            Net = Map.filter (fun _ message -> isRelevant nodes message) net
+            LeadersOf =
                 (if core.Role = Role.Leader then
-                     Array.updateAt (int core.Term - 1) (state.Winners[int core.Term - 1].With id) state.Winners
+                     Array.updateAt (int core.Term - 1) (state.LeadersOf[int core.Term - 1].With id) state.LeadersOf
                  else
-                     state.Winners)
-            Kept =
+                     state.LeadersOf)
+            Acknowledged =
                 // One that commits its own removal does not lead any more.
-                (if (core.Role = Role.Leader || state.Nodes[id - 1].Core.Role = Role.Leader) && core.Commit > state.Kept.Length then
-                     List.truncate (int core.Commit) (logOf core)
+                (if
+                     (core.Role = Role.Leader || state.Nodes[id - 1].Core.Role = Role.Leader)
+                     && core.CommitIndex > state.Acknowledged.Length
+                 then
+                     List.truncate (int core.CommitIndex) (logOf core)
                  else
-                     state.Kept) }
+                     state.Acknowledged) }
 
     let step id (act: RaftCore -> unit) =
         let changed = { node id with Core = RaftCore((node id).Core) }
         act changed.Core
-        settle id changed
+        updateNode id changed
 
     let deliver (message: Message) =
         let receiver = node message.To
         let changed = { receiver with Core = RaftCore receiver.Core }
-        let isContradiction = changed.Core.Receive(message).IsContradiction
-        { settle message.To changed with Alarm = state.Alarm || isContradiction }
+        let isContradiction = changed.Core.Receive(message).HasDiverged
+        { updateNode message.To changed with Alarm = state.Alarm || isContradiction }
 
-    let endWrite id (extent: LogExtent, entries) =
+    let endWrite id (extent: LogEndMarker, entries) =
         let changed = { Core = RaftCore((node id).Core); Disk = entries; Writing = ValueNone }
-        changed.Core.Persisted extent
-        settle id changed
+        changed.Core.OnPersisted extent
+        updateNode id changed
 
     let crash id entries =
         let hardState = (node id).Core.HardState
-        let kept = if fault = ForgetsItsVote then HardState(hardState.Term, 0) else hardState
-        settle id { Core = newCore bounds id kept entries; Disk = entries; Writing = ValueNone }
+        let restored = if fault = ForgetsItsVote then HardState(hardState.Term, 0) else hardState
+        updateNode id { Core = newCore bounds id restored entries; Disk = entries; Writing = ValueNone }
 
     seq {
         for id in ids do
@@ -199,7 +203,7 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
                 let other = if id = 1 then 2 else 1
                 step id (fun core -> core.Receive(Message(MessageKind.Campaign, other, id, core.Term)) |> ignore)
 
-            if core.Role = Role.Leader && core.Log.Last < bounds.MaxLog then
+            if core.Role = Role.Leader && core.Log.LastIndex < bounds.MaxLog then
                 step id (fun core -> core.Propose() |> ignore)
 
                 if (logOf core |> List.filter (fun entry -> not entry.Membership.IsEmpty)).Length < bounds.MaxChanges then
@@ -211,9 +215,9 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
 
             match writing with
             | ValueNone ->
-                if core.Durable < core.Log.Last then
+                if core.DurableIndex < core.Log.LastIndex then
                     { state with
-                        Nodes = Array.updateAt (id - 1) { node id with Writing = ValueSome(core.Extent, logOf core) } state.Nodes }
+                        Nodes = Array.updateAt (id - 1) { node id with Writing = ValueSome(core.LogEnd, logOf core) } state.Nodes }
             | ValueSome(extent, entries) ->
                 endWrite id (extent, entries)
                 crash id entries
@@ -222,14 +226,14 @@ let next (bounds: Bounds) (fault: Fault) (state: State) : State seq =
                 if core.Term < (node other).Core.Term then
                     step id (fun core -> core.Receive(Message(MessageKind.NewTerm, other, id, (node other).Core.Term)) |> ignore)
 
-                if core.Role = Role.Leader && other <> id then step id _.Reconnect(other)
+                if core.Role = Role.Leader && other <> id then step id _.OnMessagesLost(other)
 
         for message in state.Net.Values do
             deliver message
     }
 
 /// The invariants, by their names in the specification.
-let rules: (string * (State -> bool)) list =
+let invariants: (string * (State -> bool)) list =
     let agree (a: Log) (b: Log) length = a.Length >= length && b.Length >= length && List.truncate length a = List.truncate length b
 
     let logMatching state =
@@ -242,15 +246,16 @@ let rules: (string * (State -> bool)) list =
             |> Option.forall (fun last -> agree a b (last + 1)))
 
     let leaderCompleteness state =
-        let latest = 1 + Array.FindLastIndex(state.Winners, (fun winners -> winners.Count > 0))
+        let latest = 1 + Array.FindLastIndex(state.LeadersOf, (fun winners -> winners.Count > 0))
 
         state.Nodes
         |> Array.forall (fun { Core = core } ->
-            core.Role <> Role.Leader || core.Term < latest || agree state.Kept (logOf core) state.Kept.Length)
+            core.Role <> Role.Leader || core.Term < latest || agree state.Acknowledged (logOf core) state.Acknowledged.Length)
 
-    let stateMachineSafety state = state.Nodes |> Array.forall (fun { Core = core } -> agree (logOf core) state.Kept (int core.Commit))
+    let stateMachineSafety state =
+        state.Nodes |> Array.forall (fun { Core = core } -> agree (logOf core) state.Acknowledged (int core.CommitIndex))
 
-    [ "ElectionSafety", (fun state -> state.Winners |> Array.forall (fun winners -> winners.Count <= 1))
+    [ "ElectionSafety", (fun state -> state.LeadersOf |> Array.forall (fun winners -> winners.Count <= 1))
       "LogMatching", logMatching
       "LeaderCompleteness", leaderCompleteness
       "StateMachineSafety", stateMachineSafety
@@ -270,17 +275,17 @@ let key (state: State) =
         number core.HardState.Vote
         number (int64 core.Role)
         number core.Leader
-        number (int64 core.Votes.Bits)
+        number (int64 core.GrantedVotes.Bits)
         log (logOf core)
-        number core.Durable
-        number core.Commit
-        number core.Matched
+        number core.DurableIndex
+        number core.CommitIndex
+        number core.MatchIndex
         log disk
 
         match writing with
         | ValueSome(extent, entries) ->
             log entries
-            number (if extent.Truncations = core.Extent.Truncations then 1L else 0L)
+            number (if extent.TruncationCount = core.LogEnd.TruncationCount then 1L else 0L)
         | ValueNone -> number 0L
 
         for member' in core.Progress do
@@ -290,7 +295,7 @@ let key (state: State) =
             number (if member'.IsMember && member'.Match > 0L then 1L else 0L)
             number member'.Next
             number (int64 member'.State)
-            number member'.Told
+            number member'.SentCommit
 
     number state.Net.Count
 
@@ -298,9 +303,9 @@ let key (state: State) =
         number message.Length
         text.Append message |> ignore
 
-    for winners in state.Winners do
+    for winners in state.LeadersOf do
         number (int64 winners.Bits)
 
-    log state.Kept
+    log state.Acknowledged
     number (if state.Alarm then 1L else 0L)
     text.ToString()

@@ -15,11 +15,11 @@ let private bounds model : CoreExplorer.Bounds =
       MaxTerm = int64 (number model "MaxTerm")
       MaxLog = int64 (number model "MaxLog")
       MaxInFlight = number model "MaxInFlight"
-      First = number model "FirstLeader" }
+      FirstLeader = number model "FirstLeader" }
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds = bounds model
-    let rules = CoreExplorer.rules |> List.filter (fst >> isAsked)
+    let rules = CoreExplorer.invariants |> List.filter (fst >> isRuleChecked)
 
     Explorer.explore
         [ CoreExplorer.initial bounds ]
@@ -34,4 +34,4 @@ let private faults =
           "counts-its-own-log-before-the-sync", CoreExplorer.CountsItsOwnLogBeforeTheSync
           "forgets-its-vote", CoreExplorer.ForgetsItsVote ]
 
-let tests = testList "the consensus core" (agree models faults explore)
+let tests = testList "the consensus core" (modelTests models faults explore)

@@ -6,9 +6,9 @@ open Regatta.Spec
 open Regatta.Spec.Tests.Build
 open Regatta.Spec.Tests.SimulatedHistory
 
-let contradictions history = Witness.check empty history.Records history.Calls
-let broken history = Sessions.check empty history.Records history.Sessions
-let unordered history = Linearizability.check empty history.Calls
+let contradictions history = Serializability.check empty history.Records history.Calls
+let sessionViolations history = Sessions.check empty history.Records history.Sessions
+let linearizabilityViolations history = Linearizability.check empty history.Calls
 
 /// Another history, of which this checker must say this; None where the history has nothing to corrupt in that way.
 type Corruption = Random -> Simulated -> (Simulated * (Simulated -> bool)) option
@@ -20,15 +20,15 @@ let answered history = history.Calls |> List.filter (fun call -> (Observation.re
 
 let oneOf (random: Random) (list: 'item list) = if list.IsEmpty then None else Some list[random.Next list.Length]
 
-let instead (call: Observation) (other: Observation) history =
+let replaceCall (call: Observation) (other: Observation) history =
     { history with
         Calls = history.Calls |> List.map (fun each -> if obj.ReferenceEquals(each, call) then other else each) }
 
-let says (check: Simulated -> 'found list) (isIt: 'found -> bool) = Some(fun history -> check history |> List.exists isIt)
-let finds isIt history = Option.map (fun expected -> history, expected) (says contradictions isIt)
-let answering reply call = { call with Outcome = Outcome.Answered reply }
+let reports (check: Simulated -> 'found list) (isExpected: 'found -> bool) = Some(fun history -> check history |> List.exists isExpected)
+let expectFinding isExpected history = Option.map (fun expected -> history, expected) (reports contradictions isExpected)
+let withReply reply call = { call with Outcome = Outcome.Answered reply }
 let lastRevision history = history.Records |> List.last |> fst
-let stateAt history (revision: Revision) = (Witness.states empty history.Records)[int revision]
+let stateAt history (revision: Revision) = (Serializability.states empty history.Records)[int revision]
 
 /// One more revision at the end, that does what a command does.
 let append command history =
@@ -43,7 +43,7 @@ let record revision change (history: Simulated) =
         Records = history.Records |> List.map (fun (at, effects) -> at, (if at = revision then change effects else effects)) }
 
 /// The reply of a call, changed; where that is possible.
-let reply name which change isIt : string * Corruption =
+let reply name filter change isExpected : string * Corruption =
     name,
     fun random history ->
         let changed call =
@@ -52,10 +52,10 @@ let reply name which change isIt : string * Corruption =
             | None -> None
 
         answered history
-        |> List.filter which
+        |> List.filter filter
         |> List.choose changed
         |> oneOf random
-        |> Option.bind (fun (call, other) -> instead call (answering other call) history |> finds (isIt call))
+        |> Option.bind (fun (call, other) -> replaceCall call (withReply other call) history |> expectFinding (isExpected call))
 
 let anything _ = true
 
@@ -69,13 +69,13 @@ let isLocal call =
     | Request.LocalRead _ -> true
     | _ -> false
 
-let wrong call =
+let isWrongAnswer call =
     function
     | WrongAnswer(found, _) -> found.Began = call.Began
     | _ -> false
 
 /// A change of what a range answered.
-let ranged name change =
+let corruptRange name change =
     reply
         name
         anything
@@ -83,11 +83,11 @@ let ranged name change =
             match reply.Response with
             | Response.Range answer -> change answer |> Option.map (fun other -> { reply with Response = Response.Range other })
             | _ -> None)
-        wrong
+        isWrongAnswer
 
 /// A change of the first pair that was found.
-let paired name (change: Entry -> Entry) =
-    ranged name (fun answer ->
+let corruptPair name (change: Entry -> Entry) =
+    corruptRange name (fun answer ->
         match answer.Kvs with
         | first :: rest -> Some { answer with Kvs = { first with Entry = change first.Entry } :: rest }
         | [] -> None)
@@ -101,13 +101,13 @@ let txn name change =
             | Response.Txn(succeeded, responses) ->
                 change succeeded responses |> Option.map (fun other -> { reply with Response = Response.Txn other })
             | _ -> None)
-        wrong
+        isWrongAnswer
 
 /// The answer that an earlier or a later state would have given.
-let asOf name which revision isIt =
+let asOf name filter revision isExpected =
     reply
         name
-        which
+        filter
         (fun random history call _ ->
             let query =
                 match call.Request with
@@ -118,7 +118,7 @@ let asOf name which revision isIt =
             match query, revision random history call with
             | Some query, Some at when at >= 0L && at <= lastRevision history -> Some(Table.query (stateAt history at) query)
             | _ -> None)
-        isIt
+        isExpected
 
 let outOfOrder call =
     function

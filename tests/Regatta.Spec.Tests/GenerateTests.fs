@@ -15,7 +15,7 @@ let private sample count gen = Gen.sampleWithSeed (Rnd(uint64 Seed.current)) 50 
 let private coverage scripts =
     let seen = Dictionary<string, int>()
 
-    let note what condition =
+    let countIf what condition =
         if condition then
             seen[what] <-
                 1
@@ -27,33 +27,33 @@ let private coverage scripts =
         for compared in txn.Compares do
             let holds = Reading.holds compared before.Entries
             let target = (sprintf "%A" compared.Operand).Split([| ' '; '\n' |])[0]
-            note $"{target} {compared.Relation} {holds}" true
-            note $"a compare of a range {holds}" (not (KeyRange.isSingle compared.Range))
+            countIf $"{target} {compared.Relation} {holds}" true
+            countIf $"a compare of a range {holds}" (not (KeyRange.isSingle compared.Range))
 
-        let taken = txn.Compares |> List.forall (fun compared -> Reading.holds compared before.Entries)
-        note $"a transaction of several compares {taken}" (txn.Compares.Length > 1)
-        note "an empty branch taken" (if taken then txn.Success.IsEmpty else txn.Failure.IsEmpty)
+        let succeeded = txn.Compares |> List.forall (fun compared -> Reading.holds compared before.Entries)
+        countIf $"a transaction of several compares {succeeded}" (txn.Compares.Length > 1)
+        countIf "an empty branch taken" (if succeeded then txn.Success.IsEmpty else txn.Failure.IsEmpty)
 
         let puts =
-            (if taken then txn.Success else txn.Failure)
+            (if succeeded then txn.Success else txn.Failure)
             |> List.choose (function
                 | Op.Put op -> Some op.Key
                 | _ -> None)
 
-        note "a key put twice in a transaction" (List.length (List.distinct puts) < puts.Length)
+        countIf "a key put twice in a transaction" (List.length (List.distinct puts) < puts.Length)
 
     let noteReply reply =
         match reply.Response with
-        | Response.Put previous -> note "a previous pair returned" previous.IsSome
+        | Response.Put previous -> countIf "a previous pair returned" previous.IsSome
         | Response.Delete(deleted, pairs) ->
-            note "several pairs deleted and returned" (deleted > 1L && pairs.Length > 1)
-            note "deleted without pairs" (deleted > 0L && pairs.IsEmpty)
+            countIf "several pairs deleted and returned" (deleted > 1L && pairs.Length > 1)
+            countIf "deleted without pairs" (deleted > 0L && pairs.IsEmpty)
         | _ -> ()
 
     let step (before: State) command =
         let state, reply = Table.apply before command
         noteReply reply
-        note "a change without effect" state.Changelog.Records[state.Revision].IsEmpty
+        countIf "a change without effect" state.Changelog.Records[state.Revision].IsEmpty
 
         match command with
         | Command.Txn txn -> noteTxn before txn
@@ -63,9 +63,9 @@ let private coverage scripts =
 
     for script in scripts do
         let last = List.fold step empty script
-        note "ten keys or more" (last.Entries.Count >= 10)
-        note "a version of five or more" (last.Entries |> Map.exists (fun _ entry -> entry.Version >= 5L))
-        note "a key created anew" (last.Entries |> Map.exists (fun _ entry -> entry.CreateRevision > 50L))
+        countIf "ten keys or more" (last.Entries.Count >= 10)
+        countIf "a version of five or more" (last.Entries |> Map.exists (fun _ entry -> entry.Version >= 5L))
+        countIf "a key created anew" (last.Entries |> Map.exists (fun _ entry -> entry.CreateRevision > 50L))
 
     seen
 

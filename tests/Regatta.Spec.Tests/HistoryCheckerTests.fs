@@ -22,8 +22,8 @@ let private accepted =
                   for seed in seeds (Scale.pick 20 200) do
                       let history = run 12 clients 300 seed
                       Expect.isEmpty (contradictions history) $"the revisions, seed {seed}"
-                      Expect.isEmpty (unordered history) $"the values, seed {seed}"
-                      Expect.isEmpty (broken history) $"the sessions, seed {seed}") ]
+                      Expect.isEmpty (linearizabilityViolations history) $"the values, seed {seed}"
+                      Expect.isEmpty (sessionViolations history) $"the sessions, seed {seed}") ]
 
 let private refused =
     testList
@@ -37,17 +37,17 @@ let private refused =
                           let random = Random seed
 
                           match corrupt random (run 6 3 150 seed) with
-                          | Some(history, isSaid) ->
+                          | Some(history, isReported) ->
                               found <- found + 1
-                              Expect.isTrue (isSaid history) $"for its own reason, seed {seed}"
+                              Expect.isTrue (isReported history) $"for its own reason, seed {seed}"
                           | None -> ()
 
                   Expect.isGreaterThanOrEqual found 3 "there was something to corrupt") ]
 
 let private pending =
     testCase "do not try deletes of unknown outcome in every order" (fun () ->
-        let access found left began ended = { Found = found; Left = left; Began = began; Ended = ended }
-        let deletes = [ for began in 0L .. 39L -> access ValueNone [ None ] began None ]
+        let access found left startedAt endedAt = { Observed = found; MayWrite = left; Began = startedAt; Ended = endedAt }
+        let deletes = [ for startedAt in 0L .. 39L -> access ValueNone [ None ] startedAt None ]
         let first = access ValueNone [ Some(b "v") ] 0L (Some 1L)
         let read found = access (ValueSome found) [] 50L (Some 51L)
         Expect.isFalse (Linearizability.search None (first :: read (Some(b "of nobody")) :: deletes)) "nobody wrote that"
@@ -61,10 +61,10 @@ let private large =
         Expect.isEmpty (contradictions history) "the revisions"
         let revisions = clock.Elapsed
         clock.Restart()
-        Expect.isEmpty (unordered history) "the values"
+        Expect.isEmpty (linearizabilityViolations history) "the values"
         let values = clock.Elapsed
         clock.Restart()
-        Expect.isEmpty (broken history) "the sessions"
+        Expect.isEmpty (sessionViolations history) "the sessions"
 
         printfn
             "%d calls, %d revisions: by revisions %.1f s, by values %.1f s, %d calls of sessions %.1f s"

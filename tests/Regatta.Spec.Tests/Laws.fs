@@ -42,7 +42,7 @@ let private replayed (history: State list) from =
     | Error error -> failtestf "the changelog was not trimmed, and says %A" error
 
 /// The responses of a command list, each without the revisions that it shows.
-let private untimed response =
+let private withoutRevisions response =
     let entry (entry: Entry) = { entry with CreateRevision = 0L; ModRevision = 0L }
     let kv (kv: KeyValue) = { kv with Entry = entry kv.Entry }
 
@@ -53,13 +53,13 @@ let private untimed response =
     | Response.Txn _
     | Response.Dummy -> response
 
-let private alone state op =
+let private applyAlone state op =
     match op with
     | Op.Put op -> Table.apply state (Command.Put op)
     | Op.Delete op -> Table.apply state (Command.Delete op)
     | Op.Range op -> state, Table.query state (Query.Range(op, RevisionFilter.None))
 
-let private untimedContent state = Table.content state |> List.map (fun kv -> kv.Key, kv.Entry.Value, kv.Entry.Version)
+let private contentWithoutRevisions state = Table.content state |> List.map (fun kv -> kv.Key, kv.Entry.Value, kv.Entry.Version)
 
 let private scriptAndOps =
     Gen.map2
@@ -80,14 +80,14 @@ let private shrinkPair first second (a, b) =
 let private queryLaw name body = Property.test name cases scriptAndQuery (shrinkPair Shrink.script Shrink.query) body
 
 /// The answer split into pages of `size` keys.
-let private cut size (whole: RangeAnswer) =
-    match List.chunkBySize size whole.Kvs with
-    | [] -> [ whole ]
+let private paginate size (full: RangeReply) =
+    match List.chunkBySize size full.Kvs with
+    | [] -> [ full ]
     | chunks ->
         chunks
         |> List.mapi (fun index kvs ->
             let last = index = chunks.Length - 1
-            { Kvs = kvs; Count = int64 kvs.Length; More = not last || whole.More })
+            { Kvs = kvs; Count = int64 kvs.Length; More = not last || full.More })
 
 let tests =
     testList
@@ -129,13 +129,13 @@ let tests =
               let last = after commands
 
               for oldest in -1L .. last.Revision + 3L do
-                  let trimmed = Table.trim oldest last
+                  let trimmed = Table.compact oldest last
                   let expected = oldest |> max 1L |> min (last.Revision + 1L)
                   Expect.equal trimmed.Changelog.Oldest expected "the oldest revision retained"
                   Expect.equal (retained trimmed |> List.map fst) [ expected .. last.Revision ] "the revisions retained"
                   sameData "trimming changes no data" last trimmed
-                  let gone = Changelog.since (expected - 1L) trimmed.Changelog
-                  Expect.equal gone (Error(ChangelogError.Compacted expected)) "below the oldest"
+                  let compacted = Changelog.since (expected - 1L) trimmed.Changelog
+                  Expect.equal compacted (Error(ChangelogError.Compacted expected)) "below the oldest"
                   let ahead = Changelog.since (last.Revision + 2L) trimmed.Changelog
                   Expect.equal ahead (Error(ChangelogError.Ahead last.Revision)) "beyond the next")
 
@@ -157,12 +157,13 @@ let tests =
               (fun (commands, ops) ->
                   let before = after commands
                   let together, reply = Table.apply before (Command.Txn { Compares = []; Success = ops; Failure = [ opDelete "a" ] })
-                  let step state op = let state, reply = alone state op in reply.Response, state
-                  let responses, apart = List.mapFold step before ops
-                  Expect.equal (untimedContent together) (untimedContent apart) "values and versions"
+                  let step state op = let state, reply = applyAlone state op in reply.Response, state
+                  let responses, separateState = List.mapFold step before ops
+                  Expect.equal (contentWithoutRevisions together) (contentWithoutRevisions separateState) "values and versions"
 
                   match reply.Response with
-                  | Response.Txn(true, inside) -> Expect.equal (List.map untimed inside) (List.map untimed responses) "the responses"
+                  | Response.Txn(true, inside) ->
+                      Expect.equal (List.map withoutRevisions inside) (List.map withoutRevisions responses) "the responses"
                   | other -> failtestf "a transaction without compares answered %A" other)
 
           queryLaw "a query of a past state is not affected by what happens later" (fun (commands, query) ->
@@ -184,18 +185,18 @@ let tests =
                   Expect.equal (List.sort (keysOf answer)) (keysOf answer) "the order"
                   Expect.isTrue (op.Limit = 0L || answer.Count <= op.Limit) "the limit"
                   Expect.isTrue (List.forall (KeyRange.contains op.Range) (keysOf answer)) "the range"
-                  let shown = if op.Projection = Projection.CountOnly then 0L else answer.Count
-                  Expect.equal (int64 answer.Kvs.Length) shown "the count"
-                  let whole = ask (after commands) (Query.Range({ op with Limit = 0L }, RevisionFilter.None))
-                  Expect.isTrue (answer.More <= (whole.Count > answer.Count)) "more, only if there is more"
+                  let returnedCount = if op.Projection = Projection.CountOnly then 0L else answer.Count
+                  Expect.equal (int64 answer.Kvs.Length) returnedCount "the count"
+                  let full = runQuery (after commands) (Query.Range({ op with Limit = 0L }, RevisionFilter.None))
+                  Expect.isTrue (answer.More <= (full.Count > answer.Count)) "more, only if there is more"
               | Query.Txn _, Response.Txn _ -> ()
               | _, other -> failtestf "answered with %A" other)
 
           queryLaw "pages of any size concatenate to the answer, and the first one is a right first page" (fun (commands, query) ->
               match (Table.query (after commands) query).Response with
-              | Response.Range whole ->
+              | Response.Range full ->
                   for size in 1..4 do
-                      let pages = cut size whole
-                      Expect.equal (Pages.concatenate whole pages) (Ok()) $"pages of {size}"
-                      Expect.equal (Pages.isFirst whole pages.Head) (Ok()) $"the first of the pages of {size}"
+                      let pages = paginate size full
+                      Expect.equal (Pages.checkAll full pages) (Ok()) $"pages of {size}"
+                      Expect.equal (Pages.checkFirst full pages.Head) (Ok()) $"the first of the pages of {size}"
               | _ -> ()) ]

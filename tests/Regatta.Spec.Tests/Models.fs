@@ -26,7 +26,8 @@ let private pair (text: string) =
     text.Substring(0, at).Trim(), text.Substring(at + 1).Trim()
 
 /// The constants of a module's configuration.
-let private own name = File.ReadLines(Path.Combine(directory, $"{name}.cfg")) |> Seq.filter _.Contains('=') |> Seq.map pair |> Map.ofSeq
+let private defaultConstants name =
+    File.ReadLines(Path.Combine(directory, $"{name}.cfg")) |> Seq.filter _.Contains('=') |> Seq.map pair |> Map.ofSeq
 
 let read name =
     [ for line in File.ReadLines(Path.Combine(directory, "models")) do
@@ -46,7 +47,7 @@ let readAsQuick name = [ for model in read name -> { model with Set = "quick" } 
 let text (model: Model) constant =
     match Map.tryFind constant model.Constants with
     | Some value -> value
-    | None -> Map.find constant (own model.Module)
+    | None -> Map.find constant (defaultConstants model.Module)
 
 let number model constant = int (text model constant)
 
@@ -64,7 +65,7 @@ let private tierOfStates states =
     else Tier.long
 
 /// Larger models are left to TLC.
-let private mostStates = 2_000_000
+let private maxStates = 2_000_000
 
 /// Faults that only show after many states.
 let tierOfFault name =
@@ -75,14 +76,18 @@ let tierOfFault name =
     | _ -> id
 
 /// Every model of the module: as many states as it has there, or refuted by the same rule when it is broken in that way.
-let agree (models: Model list) (faults: Map<string, 'fault>) (explore: Model -> 'fault option -> (string -> bool) -> Explored<'state>) =
+let modelTests
+    (models: Model list)
+    (faults: Map<string, 'fault>)
+    (explore: Model -> 'fault option -> (string -> bool) -> ExplorationResult<'state>)
+    =
     let states =
         [ for model in models do
               match Int32.TryParse model.Outcome with
-              | true, states when states <= mostStates ->
+              | true, states when states <= maxStates ->
                   testCase $"{model.Name}: has as many states as in TLA+, and every invariant holds" (fun () ->
                       let explored = explore model None (fun _ -> true)
-                      Expect.isNone (Option.map fst explored.Broken) "no rule is broken"
+                      Expect.isNone (Option.map fst explored.Violation) "no rule is broken"
                       Expect.equal explored.States states "distinct states")
                   |> tierOfStates states
               | _ -> () ]
@@ -95,7 +100,7 @@ let agree (models: Model list) (faults: Map<string, 'fault>) (explore: Model -> 
 
                   testCase $"{model.Name}: is refuted by {rule}" (fun () ->
                       let explored = explore model (Some fault) ((=) rule)
-                      Expect.equal (Option.map fst explored.Broken) (Some rule) "the rule that it breaks")
+                      Expect.equal (Option.map fst explored.Violation) (Some rule) "the rule that it breaks")
                   |> tierOfFault model.Name
               | _ -> () ]
 

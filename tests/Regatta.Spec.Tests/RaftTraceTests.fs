@@ -13,7 +13,7 @@ open Regatta.Testing
 /// How far the nodes have come.
 let private progress (state: TableRaft.State) =
     let ofNode (node: TableRaft.Node) =
-        let standing =
+        let roleScore =
             match node.Role with
             | TableRaft.Leader -> 5
             | TableRaft.Empty -> -20
@@ -23,11 +23,11 @@ let private progress (state: TableRaft.State) =
         node.Log.Length
         + node.Disk.Length
         + node.Commit
-        + List.sum node.Acked
+        + List.sum node.MatchIndex
         + node.Votes.Count
-        + node.Sure
-        + min node.Asked 1
-        + standing
+        + node.VerifiedIndex
+        + min node.MinRecoveryTerm 1
+        + roleScore
 
     List.sumBy ofNode state.Nodes
 
@@ -47,7 +47,7 @@ let private walk (bounds: TableRaft.Bounds) (random: Random) length =
     let rec go (state: TableRaft.State) left path =
         let choices =
             TableRaft.next bounds TableRaft.Nothing state
-            |> Seq.filter (fun after -> after <> state && isOfTheCode (state, after))
+            |> Seq.filter (fun after -> after <> state && isImplementedStep (state, after))
             |> Seq.map (fun after -> after, weight state after)
             |> List.ofSeq
 
@@ -60,7 +60,7 @@ let private walk (bounds: TableRaft.Bounds) (random: Random) length =
     let first = TableRaft.initial bounds
     go first length [ first ]
 
-let private bounds members first : TableRaft.Bounds = { Members = members; MaxTerm = 12; MaxLog = 12; MaxWipes = 1; First = first }
+let private bounds members first : TableRaft.Bounds = { Members = members; MaxTerm = 12; MaxLog = 12; MaxWipes = 1; FirstLeader = first }
 
 let private walks =
     testList
@@ -71,7 +71,7 @@ let private walks =
 
                   let figures =
                       [ for seed in 1..count do
-                            match check (tellOf (walk (bounds members first) (Random(Seed.current + seed)) 150)) with
+                            match check (traceOf (walk (bounds members first) (Random(Seed.current + seed)) 150)) with
                             | Ok figures -> figures
                             | Error mismatch -> failtestf "seed %d: %A" (Seed.current + seed) mismatch ]
 
@@ -86,7 +86,7 @@ let private walks =
 
           // In this walk node 5 votes for node 2 in term 12, loses its disk, and then follows node 3, which has won that term.
           testCase "a node that lost its vote for another candidate follows the leader: accepted" (fun () ->
-              let events = List.ofSeq (tellOf (walk (bounds 5 1) (Random 853251349) 150))
+              let events = List.ofSeq (traceOf (walk (bounds 5 1) (Random 853251349) 150))
 
               for vote in [ 2L; 3L ] do
                   let isVote (event: Event) = event.Node = 5L && event.Act = Wrote(7L, [ Hard(12L, vote, 0L, 0L) ])
@@ -95,7 +95,7 @@ let private walks =
               Expect.isOk (check events) "accepted") ]
 
 /// The models in which TableRaft is broken, and why the trace of what happens there is none of its.
-let private disasters =
+let private brokenModels =
     [ "acknowledges-before-the-sync", AcknowledgesWhatItDoesNotHave
       "counts-its-own-log-before-the-sync", CommitsWithoutAMajority
       "forgets-its-vote", VotesTwice
@@ -108,15 +108,17 @@ let private disasters =
 let private refusals =
     testList
         "violations"
-        [ for name, reason in disasters do
+        [ for name, reason in brokenModels do
               testCase $"{name}: refused" (fun () ->
                   let models = Models.read "TableRaft" |> List.filter (fun model -> model.Name = name)
                   Expect.isNonEmpty models "the models"
 
                   for model in models do
-                      match (TableRaftTests.explore model (Some TableRaftTests.faults[name]) ((=) (model.Outcome.Substring 1))).Broken with
+                      match
+                          (TableRaftTests.explore model (Some TableRaftTests.faults[name]) ((=) (model.Outcome.Substring 1))).Violation
+                      with
                       | Some(_, path) ->
-                          match check (tellOf path) with
+                          match check (traceOf path) with
                           | Error mismatch -> Expect.equal mismatch.Reason reason $"%A{mismatch.Event.Act}"
                           | Ok figures -> failtestf "accepted: %A" figures
                       | None -> failtest "the model is refuted by nothing")
@@ -192,7 +194,7 @@ let private numbered lines =
 
     List.mapFold number Map.empty lines |> fst
 
-let private judge numbered =
+let private checkTrace numbered =
     numbered
     |> List.mapi (fun at (node, number, text) -> Line.parse $"{at} {node} {number} {text}")
     |> List.groupBy _.Node
@@ -207,7 +209,7 @@ let private reasonOf result =
 
 let private at node text = List.findIndex ((=) (node, text)) trace
 let private without node text = List.removeAt (at node text) trace
-let private instead node text other = List.updateAt (at node text) (node, other) trace
+let private replaceLine node text other = List.updateAt (at node text) (node, other) trace
 
 /// Moved to just before another line.
 let private before line target =
@@ -255,16 +257,16 @@ let private tampered =
       "an acknowledgement is left out", without 2 "matched 7 1 1", CountsWhatNobodySaid
       "what the leader counts is left out", without 1 "counted 7 1 2 1", CommitsWithoutAMajority
       "a commit is left out", without 1 "committed 7 2", AppliesWhatIsNotCommitted
-      "an index of an entry is another one", instead 2 "wrote 7 put 2 1 12" "wrote 7 put 3 1 12", LeavesAGap
-      "an entry is another one", instead 2 "wrote 7 put 2 1 12" "wrote 7 put 2 1 13", WritesWhatNobodyProposed
-      "an entry's term is another one", instead 3 "wrote 7 put 3 2 13" "wrote 7 put 3 1 13", WritesWhatNobodyProposed
-      "an index that is acknowledged is another one", instead 2 "matched 7 1 1" "matched 7 1 2", AcknowledgesWhatItDoesNotHave
-      "an index that is counted is another one", instead 1 "counted 7 1 2 1" "counted 7 1 2 2", CountsWhatNobodySaid
-      "an index that is committed is another one", instead 1 "committed 7 1" "committed 7 2", CommitsWithoutAMajority
-      "an index that is applied is another one", instead 2 "applied 7 1 4 a4" "applied 7 2 4 a4", AppliesWhatIsNotCommitted
-      "a revision is another one", instead 2 "applied 7 1 4 a4" "applied 7 1 5 a4", AppliesToAnotherState
-      "a state is another one", instead 2 "applied 7 1 4 a4" "applied 7 1 4 b4", AppliesToAnotherState
-      "a follower commits more than its leader", instead 2 "committed 7 1" "committed 7 2", CommitsWithoutAMajority
+      "an index of an entry is another one", replaceLine 2 "wrote 7 put 2 1 12" "wrote 7 put 3 1 12", LeavesAGap
+      "an entry is another one", replaceLine 2 "wrote 7 put 2 1 12" "wrote 7 put 2 1 13", WritesWhatNobodyProposed
+      "an entry's term is another one", replaceLine 3 "wrote 7 put 3 2 13" "wrote 7 put 3 1 13", WritesWhatNobodyProposed
+      "an index that is acknowledged is another one", replaceLine 2 "matched 7 1 1" "matched 7 1 2", AcknowledgesWhatItDoesNotHave
+      "an index that is counted is another one", replaceLine 1 "counted 7 1 2 1" "counted 7 1 2 2", CountsWhatNobodySaid
+      "an index that is committed is another one", replaceLine 1 "committed 7 1" "committed 7 2", CommitsWithoutAMajority
+      "an index that is applied is another one", replaceLine 2 "applied 7 1 4 a4" "applied 7 2 4 a4", AppliesWhatIsNotCommitted
+      "a revision is another one", replaceLine 2 "applied 7 1 4 a4" "applied 7 1 5 a4", AppliesToAnotherState
+      "a state is another one", replaceLine 2 "applied 7 1 4 a4" "applied 7 1 4 b4", AppliesToAnotherState
+      "a follower commits more than its leader", replaceLine 2 "committed 7 1" "committed 7 2", CommitsWithoutAMajority
       "acknowledged before the sync", before (2, "matched 7 1 1") (2, "synced 2"), AcknowledgesWhatItDoesNotHave
       "committed before the leader's sync", before (1, "committed 7 2") (1, "synced 3"), CommitsWithoutAMajority
       "counted before it was said", before (1, "counted 7 1 2 1") (2, "matched 7 1 1"), CountsWhatNobodySaid
@@ -273,7 +275,7 @@ let private tampered =
       "applied twice", added (2, "committed 7 1") (1, "applied 7 1 4 a4"), AppliesWhatIsNotCommitted
       "a second leader of a term", added (2, "won 7 2") (2, "won 7 1"), WinsATermOfAnother
       "a second vote in a term", added (3, "wrote 7 hard 2 2 0 0") (1, "wrote 7 hard 1 3 0 0"), VotesTwice
-      "a vote for who does not stand", instead 3 "wrote 7 hard 2 2 0 0" "wrote 7 hard 2 1 0 0", VotesForWhoDoesNotStand
+      "a vote for who does not stand", replaceLine 3 "wrote 7 hard 2 2 0 0" "wrote 7 hard 2 1 0 0", VotesForWhoDoesNotStand
       "a vote for who has less", (trace @ [ 3, "committed 7 3"; 1, "wrote 7 hard 3 1 0 0"; 3, "wrote 7 hard 3 1 0 0" ]), VotesForAnOlderLog
       "an old leader commits by who has voted for another one",
       (trace
@@ -297,16 +299,16 @@ let private tampered =
       "acknowledged in a term that is not on disk",
       (trace @ [ 1, "wrote 7 hard 2 0 0 0"; 1, "matched 7 2 2" ]),
       AcknowledgesWhatItDoesNotHave
-      "a round is left out", instead 3 "taken 3" "taken 4", LostWhatWasSynced
-      "a term goes back", instead 3 "wrote 7 hard 2 2 0 0" "wrote 7 hard 0 0 0 0", TermGoesBack
+      "a round is left out", replaceLine 3 "taken 3" "taken 4", LostWhatWasSynced
+      "a term goes back", replaceLine 3 "wrote 7 hard 2 2 0 0" "wrote 7 hard 0 0 0 0", TermGoesBack
       "a leader writes on after its crash", (trace @ [ 1, "wrote 7 put 3 1 14" ]), WritesWhatNobodyProposed
       "what is committed is deleted", (trace @ [ 2, "wrote 7 delete 3 3 put 3 1 14" ]), DropsWhatIsCommitted
       "what is acknowledged is deleted for nothing", (trace @ [ 3, "wrote 7 delete 3 3" ]), DropsWhatIsTheSame
       "what is acknowledged is written again", (trace @ [ 3, "wrote 7 delete 3 3 put 3 2 13" ]), DropsWhatIsTheSame
       "a snapshot leaves what it covers", (trace @ [ 3, "wrote 7 delete 1 1 hard 2 2 2 1" ]), KeepsAnothersTail
       "a snapshot of what is not committed", (trace @ [ 1, "wrote 7 delete 1 9 hard 2 0 9 2" ]), InstallsWhatIsNotCommitted
-      "a synced round is gone after a crash", instead 1 "began 3 3" "began 3 2", LostWhatWasSynced
-      "less is found after a crash", instead 1 "opened 7 1 1 0 0 2 1 1" "opened 7 1 1 0 0 1 1 1", FindsSomethingElse
+      "a synced round is gone after a crash", replaceLine 1 "began 3 3" "began 3 2", LostWhatWasSynced
+      "less is found after a crash", replaceLine 1 "opened 7 1 1 0 0 2 1 1" "opened 7 1 1 0 0 1 1 1", FindsSomethingElse
       "a lost disk's node takes part", (trace @ [ 3, "began 3 0"; 3, "opened 7 0 0 0 0 0 0 0" ]), TakesPartWithoutItsDisk
       "a lost disk's node has too little",
       (trace @ [ 3, "began 3 0"; 3, "wrote 7 hard 2 2 0 0"; 3, "wrote 7 delete 1 2 hard 2 2 2 1" ]),
@@ -324,21 +326,22 @@ let private tampered =
 let private isUsed =
     testCase "every reason is reported" (fun () ->
         let all = Reflection.FSharpType.GetUnionCases typeof<Reason> |> Array.map _.Name |> Set.ofArray
-        let given = tampered |> List.map (fun (_, _, reason) -> string reason) |> Set.ofList
+        let covered = tampered |> List.map (fun (_, _, reason) -> string reason) |> Set.ofList
         // Lines are numbered here, so that none of these misses one.
-        Expect.equal (Set.difference all given) (Set [ string MissesALine ]) "those that no trace here is refused for")
+        Expect.equal (Set.difference all covered) (Set [ string MissesALine ]) "those that no trace here is refused for")
 
 let private sites =
-    let shows states = [ for number, state in List.indexed states -> Line.parse $"{number} 1 {number + 1} applied 7 {number + 1} {state}" ]
+    let appliedLines states =
+        [ for number, state in List.indexed states -> Line.parse $"{number} 1 {number + 1} applied 7 {number + 1} {state}" ]
 
-    let leader = shows [ "1 a1"; "4 a4 2 a2 3 a3"; "5 a5" ]
+    let leader = appliedLines [ "1 a1"; "4 a4 2 a2 3 a3"; "5 a5" ]
 
     testList
         "follower sites"
         [ testCase "show states of their leader site in other steps: accepted" (fun () ->
-              Expect.equal (FollowerTraceCheck.check leader (shows [ "0 a0"; "2 a2"; "5 a5" ])) (Ok 3) "three states")
+              Expect.equal (FollowerTraceCheck.check leader (appliedLines [ "0 a0"; "2 a2"; "5 a5" ])) (Ok 3) "three states")
           testCase "show an older state after a restart, which applies the log again: accepted" (fun () ->
-              let restarted = shows [ "5 a5" ] @ [ Line.parse "2 1 1 began 3 4" ] @ shows [ "4 a4"; "5 a5" ]
+              let restarted = appliedLines [ "5 a5" ] @ [ Line.parse "2 1 1 began 3 4" ] @ appliedLines [ "4 a4"; "5 a5" ]
               Expect.equal (FollowerTraceCheck.check leader restarted) (Ok 3) "three states")
           for name, states, reason in
               [ "a revision that it has not", [ "1 a1"; "6 a6" ], FollowerTraceCheck.ShowsWhatItsLeaderSiteHasNot
@@ -346,13 +349,13 @@ let private sites =
                 "a revision with another's hash", [ "1 a1"; "2 a3" ], FollowerTraceCheck.ShowsWhatItsLeaderSiteHasNot
                 "an older state than before", [ "4 a4"; "2 a2" ], FollowerTraceCheck.GoesBack ] do
               testCase $"show {name}: refused" (fun () ->
-                  Expect.equal (FollowerTraceCheck.check leader (shows states) |> Result.mapError snd) (Error reason) "the reason") ]
+                  Expect.equal (FollowerTraceCheck.check leader (appliedLines states) |> Result.mapError snd) (Error reason) "the reason") ]
 
 let private doctored =
     testList
         "modified traces"
         [ testCase "unmodified: accepted" (fun () ->
-              match judge (numbered trace) with
+              match checkTrace (numbered trace) with
               | Ok figures ->
                   Expect.equal
                       (figures.Elections, figures.Proposed, figures.Committed, figures.Crashes, figures.Wipes)
@@ -362,17 +365,17 @@ let private doctored =
           testCase "without any line but a node's last one" (fun () ->
               for at in 0 .. trace.Length - 1 do
                   let node, text = trace[at]
-                  let goesOn = trace |> List.skip (at + 1) |> List.tryFind (fst >> (=) node)
+                  let nextLine = trace |> List.skip (at + 1) |> List.tryFind (fst >> (=) node)
 
-                  match goesOn with
+                  match nextLine with
                   | Some(_, next) when not (next.StartsWith "began") && not (text.StartsWith "began") ->
-                      Expect.isError (judge (List.removeAt at (numbered trace))) text
+                      Expect.isError (checkTrace (List.removeAt at (numbered trace))) text
                   | _ -> ())
           testCase "with an invalid line" (fun () ->
               for text in [ "1 1 1 waited 7"; "1 1 1 won 7"; "1 1 1 wrote 7 put 1 1"; "1 1"; "1 1 1 won seven 1"; "1 1 1 applied 7 1 4" ] do
                   Expect.throws (fun () -> Line.parse text |> ignore) text)
           for name, lines, reason in tampered do
-              testCase name (fun () -> Expect.equal (reasonOf (judge (numbered lines))) reason "the reason")
+              testCase name (fun () -> Expect.equal (reasonOf (checkTrace (numbered lines))) reason "the reason")
           isUsed ]
 
 let tests = testList "traces of groups" [ walks; refusals; doctored; sites ]

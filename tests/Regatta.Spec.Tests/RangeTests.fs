@@ -8,9 +8,9 @@ open Regatta.Spec.Tests.Build
 let private zero = raw [ 0 ]
 let private four = after [ put "a" "1"; put "b" "22"; put "b\000" "333"; put "c" "4" ]
 let private all = rangeOp KeyRange.all
-let private filtered state op filter = ask state (Query.Range(op, filter))
+let private filtered state op filter = runQuery state (Query.Range(op, filter))
 
-let private ends =
+let private sockets =
     testList
         "range_end"
         [ testCase "absent means the single key" (fun () ->
@@ -132,4 +132,4 @@ let private filters =
               let answer = filtered state (rangeOp (KeyRange.single (b "a"))) { none with MaxMod = 4L }
               Expect.equal answer { Kvs = []; More = false; Count = 0L } "a is newer") ]
 
-let tests = testList "reads" [ ends; answers; filters ]
+let tests = testList "reads" [ sockets; answers; filters ]

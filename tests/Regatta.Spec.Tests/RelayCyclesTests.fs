@@ -12,8 +12,8 @@ let private faults =
           "asks-only-the-candidate", AsksOnlyTheCandidate
           "promises-no-cycle-if-a-trace-is-lost", PromisesNoCycleIfATraceIsLost ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds = { Sites = numbers model "Sites"; MaxMoving = number model "MaxMoving" }
-    Explorer.explore initial (next bounds (defaultArg fault Nothing)) id (rules |> List.filter (fst >> isAsked))
+    Explorer.explore initial (next bounds (defaultArg fault Nothing)) id (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "relays: sites that change their upstreams" (agree (read "RelayCycles") faults explore)
+let tests = testList "relays: sites that change their upstreams" (modelTests (read "RelayCycles") faults explore)

@@ -16,8 +16,8 @@ let private faults =
           "counts-from-the-latest-probe", CountsFromTheLatestProbe
           "keeps-the-rows-of-the-last-stream", KeepsTheRowsOfTheLastStream ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds = { MaxTime = number model "MaxTime"; MaxProbes = number model "MaxProbes" }
-    Explorer.explore initial (next bounds (defaultArg fault Nothing)) id (rules |> List.filter (fst >> isAsked))
+    Explorer.explore initial (next bounds (defaultArg fault Nothing)) id (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "relays: watermarks as deltas" (agree (read "RelayWatermarks") faults explore)
+let tests = testList "relays: watermarks as deltas" (modelTests (read "RelayWatermarks") faults explore)

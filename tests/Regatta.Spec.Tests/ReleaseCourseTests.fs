@@ -22,9 +22,9 @@ let private faults =
           "aborts-at-the-deadline", AbortsAtTheDeadline
           "restarts-the-deadline", RestartsTheDeadline ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds = { LastRing = number model "LastRing"; Deadline = number model "Deadline" }
     let fault = defaultArg fault Nothing
-    Explorer.explore (initial bounds) (next bounds fault) id (rules bounds |> List.filter (fst >> isAsked))
+    Explorer.explore (initial bounds) (next bounds fault) id (invariants bounds |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "the course of a release" (agree (readAsQuick "ReleaseCourse") faults explore)
+let tests = testList "the course of a release" (modelTests (readAsQuick "ReleaseCourse") faults explore)

@@ -38,7 +38,7 @@ let private readers =
           "denied", Denied
           "late", Late ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds =
         { Readers = set [ for name in (text model "Readers").Trim('{', '}').Split ',' -> readers[name.Trim '"'] ]
           HasCheck = flag model "HasCheck"
@@ -47,6 +47,6 @@ let private explore model fault isAsked =
           MaxRestarts = number model "MaxRestarts" }
 
     let fault = defaultArg fault Nothing
-    Explorer.explore (initial bounds fault) (next bounds fault) id (rules bounds |> List.filter (fst >> isAsked))
+    Explorer.explore (initial bounds fault) (next bounds fault) id (invariants bounds |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "the proof for a release" (agree (readAsQuick "ReleaseProof") faults explore)
+let tests = testList "the proof for a release" (modelTests (readAsQuick "ReleaseProof") faults explore)

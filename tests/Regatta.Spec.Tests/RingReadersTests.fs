@@ -17,14 +17,14 @@ let private faults =
           "breaks-at-any-revision", BreaksAtAnyRevision
           "treats-a-break-as-a-retraction", TreatsABreakAsARetraction ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds =
         { MaxWrites = number model "MaxWrites"
-          HasDisaster = flag model "HasPromotion"
+          HasPromotion = flag model "HasPromotion"
           HasSite = flag model "HasSite"
           HasClient = flag model "HasClient" }
 
     let fault = defaultArg fault Nothing
-    Explorer.explore (initial fault) (next bounds fault) id (rules |> List.filter (fst >> isAsked))
+    Explorer.explore (initial fault) (next bounds fault) id (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "the readers of a staged table" (agree (read "RingReaders") faults explore)
+let tests = testList "the readers of a staged table" (modelTests (read "RingReaders") faults explore)

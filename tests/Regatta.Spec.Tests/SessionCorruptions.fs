@@ -8,7 +8,10 @@ open Regatta.Spec.Tests.SimulatedHistory
 open Regatta.Spec.Tests.Corruptions
 
 /// The value of a single key that a linearizable read found, changed: told by values alone.
-let private valued name (change: Random -> Simulated -> Observation -> Key -> Value option -> Value option option) : string * Corruption =
+let private corruptValue
+    name
+    (change: Random -> Simulated -> Observation -> Key -> Value option -> Value option option)
+    : string * Corruption =
     name,
     fun random history ->
         let changed call =
@@ -38,7 +41,8 @@ let private valued name (change: Random -> Simulated -> Observation -> Key -> Va
         answered history
         |> List.choose changed
         |> oneOf random
-        |> Option.map (fun (call, key, reply) -> instead call (answering reply call) history, (fun history -> unordered history = [ key ]))
+        |> Option.map (fun (call, key, reply) ->
+            replaceCall call (withReply reply call) history, (fun history -> linearizabilityViolations history = [ key ]))
 
 let private phantom: string * Corruption =
     "a range found a key that nobody ever wrote",
@@ -56,7 +60,8 @@ let private phantom: string * Corruption =
         answered history
         |> List.choose changed
         |> oneOf random
-        |> Option.map (fun (call, key, reply) -> instead call (answering reply call) history, (fun history -> unordered history = [ key ]))
+        |> Option.map (fun (call, key, reply) ->
+            replaceCall call (withReply reply call) history, (fun history -> linearizabilityViolations history = [ key ]))
 
 let private valueAt history key (revision: Revision) = Map.tryFind key (stateAt history revision).Entries |> Option.map _.Value
 
@@ -76,9 +81,9 @@ let private settled history (call: Observation) key =
 let searched =
     [ phantom
 
-      valued "a read found what nobody wrote" (fun _ _ _ _ _ -> Some(Some(b "of nobody")))
+      corruptValue "a read found what nobody wrote" (fun _ _ _ _ _ -> Some(Some(b "of nobody")))
 
-      valued "a read found what had been overwritten" (fun random history call key _ ->
+      corruptValue "a read found what had been overwritten" (fun random history call key _ ->
           settled history call key
           |> Option.bind (fun (certain, now) ->
               [ for at in 1L .. certain do
@@ -87,10 +92,10 @@ let searched =
                     | _ -> () ]
               |> oneOf random))
 
-      valued "a read found nothing of a key that was there" (fun _ history call key _ ->
+      corruptValue "a read found nothing of a key that was there" (fun _ history call key _ ->
           settled history call key |> Option.bind (fun (_, now) -> if now.IsSome then Some None else None))
 
-      valued "a read found what was written only later" (fun random history call key _ ->
+      corruptValue "a read found what was written only later" (fun random history call key _ ->
           history.Calls
           |> List.choose (fun other ->
               match other.Request with
@@ -100,7 +105,7 @@ let searched =
           |> oneOf random) ]
 
 /// A change of what a session saw.
-let private inSession name (change: Random -> Simulated -> SessionCall -> SessionCall option) isIt : string * Corruption =
+let private inSession name (change: Random -> Simulated -> SessionCall -> SessionCall option) isExpected : string * Corruption =
     name,
     fun random history ->
         history.Sessions
@@ -108,12 +113,14 @@ let private inSession name (change: Random -> Simulated -> SessionCall -> Sessio
         |> oneOf random
         |> Option.bind (fun (call, other) ->
             let sessions = history.Sessions |> List.map (fun each -> if obj.ReferenceEquals(each, call) then other else each)
-            says broken (isIt call) |> Option.map (fun expected -> { history with Sessions = sessions }, expected))
 
-let private shown history (call: SessionCall) revision =
+            reports sessionViolations (isExpected call)
+            |> Option.map (fun expected -> { history with Sessions = sessions }, expected))
+
+let private answerAt history (call: SessionCall) revision =
     match call.Call.Request with
     | Request.LocalRead query when revision >= 0L && (Observation.reply call.Call).IsSome ->
-        Some { call with Call = answering (Table.query (stateAt history revision) query) call.Call }
+        Some { call with Call = withReply (Table.query (stateAt history revision) query) call.Call }
     | _ -> None
 
 let private before history (call: SessionCall) =
@@ -127,14 +134,17 @@ let sessions =
     [ inSession
           "a session went back"
           (fun random history call ->
-              let known = before history call |> List.filter (fun earlier -> earlier.Incarnation = call.Incarnation)
-              let greatest which = known |> List.filter which |> List.map (fun earlier -> revisionOf earlier.Call) |> List.fold max 0L
+              let earlierCalls = before history call |> List.filter (fun earlier -> earlier.Incarnation = call.Incarnation)
+
+              let greatest which =
+                  earlierCalls |> List.filter which |> List.map (fun earlier -> revisionOf earlier.Call) |> List.fold max 0L
+
               let at = greatest anything - 1L - int64 (random.Next 3)
               // Not older than its own writes: that would be another violation.
               if call.Incarnation <> empty.Incarnation || at < greatest (fun earlier -> isChange earlier.Call) then
                   None
               else
-                  shown history call at |> withoutBound)
+                  answerAt history call at |> withoutBound)
           (fun call ->
               function
               | WentBack(_, later) -> later.Call.Began = call.Call.Began
@@ -159,7 +169,7 @@ let sessions =
 
               let sessions = { Call = read; Incarnation = empty.Incarnation; Staleness = None } :: history.Sessions
 
-              says broken (function
+              reports sessionViolations (function
                   | OwnWriteMissing(write, found) -> found.Call.Began = read.Began && revisionOf write.Call > at
                   | _ -> false)
               |> Option.map (fun expected -> { history with Sessions = sessions }, expected)))
@@ -188,7 +198,7 @@ let sessions =
                   Some
                       { call with
                           Call =
-                              answering { Revision = revision; Response = Response.Range { answer with Kvs = []; Count = 0L } } call.Call }
+                              withReply { Revision = revision; Response = Response.Range { answer with Kvs = []; Count = 0L } } call.Call }
               | _ -> None)
           (fun call ->
               function

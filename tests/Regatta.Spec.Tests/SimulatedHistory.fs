@@ -17,18 +17,18 @@ let private single key = KeyRange.single (b key)
 [<RequireQualifiedAccess>]
 type private Phase =
     | Idle
-    | Asked of Request * began: int64
-    | Done of Request * began: int64 * Reply
+    | Invoked of Request * startedAt: int64
+    | Done of Request * startedAt: int64 * Reply
 
 let run (keys: int) (clients: int) (calls: int) (seed: int) =
     let random = Random seed
     let states = List [ empty ]
     let committed = List [ 0L ]
     let phases = Array.create clients Phase.Idle
-    let told = List<Observation>()
+    let observations = List<Observation>()
     let late = List<Command>()
     let mutable now = 0L
-    let mutable asked = 0
+    let mutable requestCount = 0
     let last () = states[states.Count - 1]
 
     let change command =
@@ -46,74 +46,75 @@ let run (keys: int) (clients: int) (calls: int) (seed: int) =
         | Request.Read query -> Table.query (last ()) query
         | Request.LocalRead query -> Table.query states[random.Next(max 0 (states.Count - 5), states.Count)] query
 
-    let tell client request began outcome =
+    let recordOutcome client request startedAt outcome =
         phases[client] <- Phase.Idle
-        told.Add { Client = client; Request = request; Began = began; Ended = now; Outcome = outcome }
+        observations.Add { Client = client; Request = request; Began = startedAt; Ended = now; Outcome = outcome }
 
     let step client =
         match phases[client] with
-        | Phase.Idle when asked < calls ->
-            asked <- asked + 1
-            phases[client] <- Phase.Asked(Requests.draw random keys asked, now)
+        | Phase.Idle when requestCount < calls ->
+            requestCount <- requestCount + 1
+            phases[client] <- Phase.Invoked(Requests.generate random keys requestCount, now)
         | Phase.Idle -> ()
-        | Phase.Asked(Request.Write command as request, began) when chance random 3 ->
+        | Phase.Invoked(Request.Write command as request, startedAt) when chance random 3 ->
             // The client has given up, and its call is on its way, or lost.
             if chance random 50 then late.Add command
-            tell client request began Outcome.Unknown
-        | Phase.Asked(request, began) when chance random 2 -> tell client request began Outcome.Refused
-        | Phase.Asked(request, began) -> phases[client] <- Phase.Done(request, began, effect request)
-        | Phase.Done(Request.Write _ as request, began, _) when chance random 3 -> tell client request began Outcome.Unknown
-        | Phase.Done(request, began, reply) -> tell client request began (Outcome.Answered reply)
+            recordOutcome client request startedAt Outcome.Unknown
+        | Phase.Invoked(request, startedAt) when chance random 2 -> recordOutcome client request startedAt Outcome.Refused
+        | Phase.Invoked(request, startedAt) -> phases[client] <- Phase.Done(request, startedAt, effect request)
+        | Phase.Done(Request.Write _ as request, startedAt, _) when chance random 3 ->
+            recordOutcome client request startedAt Outcome.Unknown
+        | Phase.Done(request, startedAt, reply) -> recordOutcome client request startedAt (Outcome.Answered reply)
 
-    while asked < calls || phases |> Array.exists ((<>) Phase.Idle) do
+    while requestCount < calls || phases |> Array.exists ((<>) Phase.Idle) do
         now <- now + 1L
 
         if late.Count > 0 && chance random 5 then
-            let place = random.Next late.Count
-            change late[place] |> ignore
-            late.RemoveAt place
+            let index = random.Next late.Count
+            change late[index] |> ignore
+            late.RemoveAt index
 
         step (random.Next clients)
 
     /// By client: the greatest revision of its writes that ended before a given time; times only increase.
     let written number =
-        let own =
-            [ for call in told do
+        let clientWrites =
+            [ for call in observations do
                   match call.Request, Observation.reply call with
                   | Request.Write command, Some reply when call.Client = number && Command.mutates command -> call, reply.Revision
                   | _ -> () ]
 
-        let last = Observation.lastBefore snd (fun (call, _) -> call.Ended) own
-        fun moment -> last moment |> Option.map snd |> Option.defaultValue 0L
+        let last = Observation.lastBefore snd (fun (call, _) -> call.Ended) clientWrites
+        fun timestamp -> last timestamp |> Option.map snd |> Option.defaultValue 0L
 
     // Clients switch between sites and read the local state, which is never older than their earlier reads and writes. At the end the table
     // is recreated.
     let session number =
-        let own = written number
+        let lastWriteBefore = written number
 
-        [ let mutable known = 0L
-          let mutable moment = int64 number
+        [ let mutable sessionRevision = 0L
+          let mutable timestamp = int64 number
 
-          while moment < now do
-              let began = moment
-              let ended = began + 1L + int64 (random.Next 10)
-              moment <- ended + 1L + int64 (random.Next 100)
-              let newest = committed.FindLastIndex(fun time -> time <= began)
-              known <- max known (own began)
-              let shown = max (int known) (newest - random.Next 4)
+          while timestamp < now do
+              let startedAt = timestamp
+              let ended = startedAt + 1L + int64 (random.Next 10)
+              timestamp <- ended + 1L + int64 (random.Next 100)
+              let newest = committed.FindLastIndex(fun time -> time <= startedAt)
+              sessionRevision <- max sessionRevision (lastWriteBefore startedAt)
+              let readRevision = max (int sessionRevision) (newest - random.Next 4)
 
-              if shown <= newest then
-                  known <- int64 shown
+              if readRevision <= newest then
+                  sessionRevision <- int64 readRevision
                   let query = Query.Range(rangeOp (single $"k{random.Next keys:D4}"), RevisionFilter.None)
                   // What came next makes it stale from then on.
-                  let stale = if shown = newest then 0L else ended - committed[shown + 1]
+                  let stale = if readRevision = newest then 0L else ended - committed[readRevision + 1]
 
                   { Call =
                       { Client = number
                         Request = Request.LocalRead query
-                        Began = began
+                        Began = startedAt
                         Ended = ended
-                        Outcome = Outcome.Answered(Table.query states[shown] query) }
+                        Outcome = Outcome.Answered(Table.query states[readRevision] query) }
                     Incarnation = empty.Incarnation
                     Staleness = if chance random 80 then Some(stale + int64 (random.Next 5)) else None }
 
@@ -128,11 +129,11 @@ let run (keys: int) (clients: int) (calls: int) (seed: int) =
                 Staleness = None } ]
 
     let writes =
-        [ for call in told do
+        [ for call in observations do
               match call.Request with
               | Request.Write command when Command.mutates command -> { Call = call; Incarnation = empty.Incarnation; Staleness = None }
               | _ -> () ]
 
     { Records = [ for state in Seq.skip 1 states -> state.Revision, state.Changelog.Records[state.Revision] ]
-      Calls = List.ofSeq told
+      Calls = List.ofSeq observations
       Sessions = writes @ List.collect session [ 0 .. min 2 (clients - 1) ] }

@@ -16,12 +16,16 @@ let private faults =
           "reports-its-lag-as-a-difference", ReportsItsLagAsADifference
           "promises-that-relays-notice-a-restore", PromisesThatRelaysNoticeARestore ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds =
         { MaxWrites = number model "MaxWrites"
           MaxEpoch = number model "MaxEpoch"
           MaxForks = number model "MaxForks" }
 
-    Explorer.explore (initial (size model "Sites")) (next bounds (defaultArg fault Nothing)) id (rules |> List.filter (fst >> isAsked))
+    Explorer.explore
+        (initial (size model "Sites"))
+        (next bounds (defaultArg fault Nothing))
+        id
+        (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "relays: sites that pull from each other" (agree (read "SiteRelays") faults explore)
+let tests = testList "relays: sites that pull from each other" (modelTests (read "SiteRelays") faults explore)

@@ -15,15 +15,15 @@ let private faults =
           "continues-after-a-skipped-batch", ContinuesAfterASkippedBatch
           "does-not-wait-for-its-batch", DoesNotWaitForItsBatch ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds =
         { Members = size model "Nodes"
           MaxRevision = number model "MaxRevision"
           MaxForks = number model "MaxForks"
           MaxEntries = number model "MaxEntries"
-          MaxOrders = number model "MaxAdoptions"
+          MaxAdoptions = number model "MaxAdoptions"
           MaxMoves = number model "MaxMoves" }
 
-    Explorer.explore (initial bounds) (next bounds (defaultArg fault Nothing)) key (rules |> List.filter (fst >> isAsked))
+    Explorer.explore (initial bounds) (next bounds (defaultArg fault Nothing)) key (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "a table at two sites" (agree (read "SiteReplication") faults explore)
+let tests = testList "a table at two sites" (modelTests (read "SiteReplication") faults explore)

@@ -23,15 +23,15 @@ let private faults =
           "resumes-by-itself", ResumesByItself
           "promises-that-no-abort-is-lost", PromisesThatNoAbortIsLost ]
 
-let private explore model fault isAsked =
+let private explore model fault isRuleChecked =
     let bounds =
         { RingCount = number model "LastRing"
           MaxReleases = number model "MaxReleases"
           MaxHotfixes = number model "MaxHotfixes"
           HasRollback = flag model "HasRollback"
-          HasDisaster = flag model "HasPromotion" }
+          HasPromotion = flag model "HasPromotion" }
 
     let fault = defaultArg fault Nothing
-    Explorer.explore (initial bounds) (next bounds fault) id (rules |> List.filter (fst >> isAsked))
+    Explorer.explore (initial bounds) (next bounds fault) id (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "a staged release" (agree (read "StagedRelease") faults explore)
+let tests = testList "a staged release" (modelTests (read "StagedRelease") faults explore)

@@ -20,14 +20,14 @@ let faults =
           "commits-an-entry-of-an-older-term", CommitsAnEntryOfAnOlderTerm
           "commits-by-the-median-of-replies", CommitsByTheMedianOfReplies ]
 
-let explore model fault isAsked =
+let explore model fault isRuleChecked =
     let bounds =
         { Members = size model "Nodes"
           MaxTerm = number model "MaxTerm"
           MaxLog = number model "MaxLog"
           MaxWipes = number model "MaxWipes"
-          First = number model "FirstLeader" }
+          FirstLeader = number model "FirstLeader" }
 
-    Explorer.explore [ initial bounds ] (next bounds (defaultArg fault Nothing)) key (rules |> List.filter (fst >> isAsked))
+    Explorer.explore [ initial bounds ] (next bounds (defaultArg fault Nothing)) key (invariants |> List.filter (fst >> isRuleChecked))
 
-let tests = testList "a table's group" (agree (read "TableRaft") faults explore)
+let tests = testList "a table's group" (modelTests (read "TableRaft") faults explore)

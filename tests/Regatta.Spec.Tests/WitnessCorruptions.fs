@@ -15,7 +15,7 @@ let witnessed: (string * Corruption) list =
           |> Option.bind (fun call ->
               { history with
                   Records = history.Records |> List.filter (fun (at, _) -> at < revisionOf call) }
-              |> finds (function
+              |> expectFinding (function
                   | Lost found -> found.Began = call.Began
                   | _ -> false)))
 
@@ -26,7 +26,7 @@ let witnessed: (string * Corruption) list =
           |> oneOf random
           |> Option.bind (fun call ->
               record (revisionOf call) (fun _ -> []) history
-              |> finds (function
+              |> expectFinding (function
                   | OtherEffects found -> found.Began = call.Began
                   | _ -> false)))
 
@@ -37,7 +37,7 @@ let witnessed: (string * Corruption) list =
           |> oneOf random
           |> Option.bind (fun call ->
               record (revisionOf call) (fun effects -> List.truncate (effects.Length - 1) effects) history
-              |> finds (function
+              |> expectFinding (function
                   | OtherEffects found -> found.Began = call.Began
                   | _ -> false)))
 
@@ -58,7 +58,7 @@ let witnessed: (string * Corruption) list =
                   | other -> other
 
               record at (List.map change) history
-              |> finds (function
+              |> expectFinding (function
                   | Misrecorded found -> found = at
                   | _ -> false)))
 
@@ -79,7 +79,7 @@ let witnessed: (string * Corruption) list =
                   | other -> other
 
               record at (List.map change) history
-              |> finds (function
+              |> expectFinding (function
                   | Misrecorded found -> found = at
                   | _ -> false)))
 
@@ -92,7 +92,7 @@ let witnessed: (string * Corruption) list =
                   None
               else
                   { history with Records = history.Records |> List.filter (fun (other, _) -> other <> at) }
-                  |> finds (function
+                  |> expectFinding (function
                       | Misrecorded found -> found = at + 1L
                       | _ -> false)))
 
@@ -107,13 +107,13 @@ let witnessed: (string * Corruption) list =
               let longer = append command history
 
               longer
-              |> finds (function
+              |> expectFinding (function
                   | Uninvited at -> at = lastRevision longer
                   | _ -> false)))
 
       "a write of unknown fate happened twice",
       (fun random history ->
-          let happened (call: Observation) =
+          let wasApplied (call: Observation) =
               match call.Request, call.Outcome with
               | Request.Write(Command.Put put), Outcome.Unknown ->
                   history.Records
@@ -126,14 +126,14 @@ let witnessed: (string * Corruption) list =
               | _ -> false
 
           history.Calls
-          |> List.filter happened
+          |> List.filter wasApplied
           |> List.choose Observation.write
           |> oneOf random
           |> Option.bind (fun command ->
               let longer = append command history
 
               longer
-              |> finds (function
+              |> expectFinding (function
                   | Uninvited at -> at = lastRevision longer
                   | _ -> false)))
 
@@ -142,7 +142,7 @@ let witnessed: (string * Corruption) list =
           let longer = append (put "k0000" "of nobody") history
 
           longer
-          |> finds (function
+          |> expectFinding (function
               | Uninvited at -> at = lastRevision longer
               | _ -> false))
 
@@ -155,19 +155,19 @@ let witnessed: (string * Corruption) list =
               | _ -> false)
           |> oneOf random
           |> Option.bind (fun call ->
-              instead call { call with Outcome = Outcome.Refused } history
-              |> finds (function
+              replaceCall call { call with Outcome = Outcome.Refused } history
+              |> expectFinding (function
                   | Uninvited at -> at = revisionOf call
                   | _ -> false)))
 
       "two writes were told the same revision",
       (fun random history ->
           match oneOf random (acknowledged history), oneOf random (acknowledged history) with
-          | Some one, Some other when not (obj.ReferenceEquals(one, other)) ->
+          | Some firstCall, Some other when not (obj.ReferenceEquals(firstCall, other)) ->
               let reply = Observation.reply other |> Option.get
 
-              instead other (answering { reply with Revision = revisionOf one } other) history
-              |> finds (function
+              replaceCall other (withReply { reply with Revision = revisionOf firstCall } other) history
+              |> expectFinding (function
                   | TwoAtOneRevision _ -> true
                   | _ -> false)
           | _ -> None)
@@ -183,21 +183,21 @@ let witnessed: (string * Corruption) list =
                   | _ -> None)
 
           List.pairwise (puts |> List.sortBy (fst >> revisionOf))
-          |> List.filter (fun ((one, a), (other, c)) ->
-              revisionOf other = revisionOf one + 1L && one.Ended < other.Began && a.Key <> c.Key)
+          |> List.filter (fun ((firstCall, a), (other, c)) ->
+              revisionOf other = revisionOf firstCall + 1L && firstCall.Ended < other.Began && a.Key <> c.Key)
           |> oneOf random
-          |> Option.bind (fun ((one, a), (other, c)) ->
-              let at = revisionOf one
+          |> Option.bind (fun ((firstCall, a), (other, c)) ->
+              let at = revisionOf firstCall
               let before = stateAt history (at - 1L)
               let first, replyOfOther = Table.apply before (Command.Put c)
               let second, replyOfOne = Table.apply first (Command.Put a)
 
               history
-              |> instead one (answering replyOfOne one)
-              |> instead other (answering replyOfOther other)
+              |> replaceCall firstCall (withReply replyOfOne firstCall)
+              |> replaceCall other (withReply replyOfOther other)
               |> record at (fun _ -> first.Changelog.Records[at])
               |> record (at + 1L) (fun _ -> second.Changelog.Records[at + 1L])
-              |> finds (outOfOrder one)))
+              |> expectFinding (outOfOrder firstCall)))
 
       asOf
           "a linearizable read is stale"
@@ -225,18 +225,18 @@ let witnessed: (string * Corruption) list =
               | NoSuchState found -> found.Began = call.Began
               | _ -> false)
 
-      paired "a value is another one" (fun entry -> { entry with Value = b "of nobody" })
-      paired "a version is one too high" (fun entry -> { entry with Version = entry.Version + 1L })
-      paired "a create revision is another one" (fun entry -> { entry with CreateRevision = entry.CreateRevision - 1L })
-      paired "a mod revision is another one" (fun entry -> { entry with ModRevision = entry.ModRevision + 1L })
-      ranged "a key is missing" (fun answer -> if answer.Kvs.IsEmpty then None else Some { answer with Kvs = answer.Kvs.Tail })
-      ranged "a key is there twice" (fun answer ->
+      corruptPair "a value is another one" (fun entry -> { entry with Value = b "of nobody" })
+      corruptPair "a version is one too high" (fun entry -> { entry with Version = entry.Version + 1L })
+      corruptPair "a create revision is another one" (fun entry -> { entry with CreateRevision = entry.CreateRevision - 1L })
+      corruptPair "a mod revision is another one" (fun entry -> { entry with ModRevision = entry.ModRevision + 1L })
+      corruptRange "a key is missing" (fun answer -> if answer.Kvs.IsEmpty then None else Some { answer with Kvs = answer.Kvs.Tail })
+      corruptRange "a key is there twice" (fun answer ->
           if answer.Kvs.IsEmpty then None else Some { answer with Kvs = answer.Kvs.Head :: answer.Kvs })
-      ranged "a key is there that never was" (fun answer ->
+      corruptRange "a key is there that never was" (fun answer ->
           Some { answer with Kvs = answer.Kvs @ [ kv "k9999" (entry "of nobody" 1L 1L 1L) ] })
-      ranged "the count is wrong" (fun answer -> Some { answer with Count = answer.Count + 1L })
-      ranged "there would be more" (fun answer -> Some { answer with More = not answer.More })
-      ranged "the order is the other way round" (fun answer ->
+      corruptRange "the count is wrong" (fun answer -> Some { answer with Count = answer.Count + 1L })
+      corruptRange "there would be more" (fun answer -> Some { answer with More = not answer.More })
+      corruptRange "the order is the other way round" (fun answer ->
           if answer.Kvs.Length < 2 then None else Some { answer with Kvs = List.rev answer.Kvs })
       txn "a transaction says that it took the other branch" (fun succeeded responses -> Some(not succeeded, responses))
       txn "a transaction leaves out an answer" (fun succeeded responses -> Some(succeeded, responses.Tail))
@@ -250,7 +250,7 @@ let witnessed: (string * Corruption) list =
               match reply.Response with
               | Response.Put(Some _) -> Some { reply with Response = Response.Put None }
               | _ -> None)
-          wrong
+          isWrongAnswer
 
       reply
           "a delete counts one too many"
@@ -259,7 +259,7 @@ let witnessed: (string * Corruption) list =
               match reply.Response with
               | Response.Delete(count, previous) -> Some { reply with Response = Response.Delete(count + 1L, previous) }
               | _ -> None)
-          wrong
+          isWrongAnswer
 
       reply
           "a put is told the revision before its own"
@@ -272,5 +272,5 @@ let witnessed: (string * Corruption) list =
               function
               | OtherEffects found
               | Lost found -> found.Began = call.Began
-              | TwoAtOneRevision(one, other) -> one.Began = call.Began || other.Began = call.Began
+              | TwoAtOneRevision(firstCall, other) -> firstCall.Began = call.Began || other.Began = call.Began
               | _ -> false) ]

@@ -12,10 +12,10 @@ open Regatta.Protocol.Mvcc
 open Regatta.Security
 
 /// A key as a table keeps it.
-type Stored = { Value: string; Created: int64; Modified: int64; Version: int64 }
+type StoredValue = { Value: string; Created: int64; Modified: int64; Version: int64 }
 
 /// A table at one revision.
-type TableState = { Revision: int64; Keys: Map<string, Stored> }
+type TableState = { Revision: int64; Keys: Map<string, StoredValue> }
 
 module TableState =
     let empty = { Revision = 0L; Keys = Map.empty }
@@ -23,15 +23,15 @@ module TableState =
 module Channels =
     /// Connections to a node at a port of this machine, made as our own clients make theirs: those that a gRPC channel makes itself can hang for ever
     /// (docs/design/track-record.md).
-    let private connect (limit: TimeSpan) (port: int) (certificates: CertificateStore option) =
+    let private connect (timeout: TimeSpan) (port: int) (certificates: CertificateStore option) =
         let scheme = if certificates.IsSome then "https" else "http"
 
         new ChannelSet(
             ImmutableArray.Create(Uri $"{scheme}://127.0.0.1:{port}"),
             ChannelSettings(
-                ConnectTimeout = limit,
+                ConnectTimeout = timeout,
                 PingDelay = TimeSpan.FromSeconds 30.0,
-                PingTimeout = limit,
+                PingTimeout = timeout,
                 MaxReceiveBytes = Nullable(),
                 Clock = TimeProvider.System,
                 // Only the port for sites reads it.
@@ -41,22 +41,22 @@ module Channels =
         )
 
     /// Only a call's deadline limits its time. A limit for connecting or for pings would be a hidden assertion on the machine's speed.
-    let to' port certificates = connect Threading.Timeout.InfiniteTimeSpan port certificates
+    let create port certificates = connect Threading.Timeout.InfiniteTimeSpan port certificates
 
     /// Gives up a silent connection. For callers that expect faults, and call again.
-    let underFaults port certificates = connect (TimeSpan.FromSeconds 10.0) port certificates
+    let withTimeouts port certificates = connect (TimeSpan.FromSeconds 10.0) port certificates
 
 /// The plain generated client, with the few calls that the tests make. Keys and values are text. A write that outlives
-/// `patience` is an unknown outcome.
-type Client(port: int, table: string, patience: TimeSpan, ?certificates: CertificateStore) =
-    let channels = Channels.to' port certificates
+/// `timeout` is an unknown outcome.
+type Client(port: int, table: string, timeout: TimeSpan, ?certificates: CertificateStore) =
+    let channels = Channels.create port certificates
     let invoker = channels.Current.Invoker
     let kv = KV.KVClient invoker
     let name = ByteString.CopyFromUtf8 table
     let bytes (text: string) = ByteString.CopyFromUtf8 text
     let zero = ByteString.CopyFrom 0uy
 
-    let options () = CallOptions(deadline = Nullable(DateTime.UtcNow + patience))
+    let options () = CallOptions(deadline = Nullable(DateTime.UtcNow + timeout))
 
     let stored (pair: KeyValue) =
         pair.Key.ToStringUtf8(),
@@ -118,7 +118,7 @@ type Client(port: int, table: string, patience: TimeSpan, ?certificates: Certifi
     member _.Dump() =
         task {
             use call = kv.IterateRange(RangeRequest(Table = name, Key = zero, RangeEnd = zero), options ())
-            let keys = List<string * Stored>()
+            let keys = List<string * StoredValue>()
             let revisions = HashSet<int64>()
 
             while! call.ResponseStream.MoveNext() do
@@ -142,14 +142,14 @@ type Client(port: int, table: string, patience: TimeSpan, ?certificates: Certifi
         Site.SiteClient(invoker).TableHashAsync(TableHashRequest(Table = name, Revision = uint64 revision), options ()).ResponseAsync
 
     /// Until the node has the table at that revision.
-    member _.Await(revision: int64) =
+    member _.WaitForRevision(revision: int64) =
         task {
-            let mutable there = false
+            let mutable isReached = false
 
-            while not there do
+            while not isReached do
                 try
                     let! _ = kv.RangeAsync(RangeRequest(Table = name, Key = zero, MinRevision = uint64 revision), options ()).ResponseAsync
-                    there <- true
+                    isReached <- true
                 with :? RpcException as e when e.StatusCode = StatusCode.NotFound ->
                     // The table has not come yet.
                     do! System.Threading.Tasks.Task.Delay(TimeSpan.FromMilliseconds 20.0, TimeProvider.System)
@@ -169,13 +169,13 @@ type Client(port: int, table: string, patience: TimeSpan, ?certificates: Certifi
     member _.Surplus() =
         task {
             use call = Site.SiteClient(invoker).Surplus(SurplusRequest(Table = table), options ())
-            let found = List<string * int64>()
+            let writes = List<string * int64>()
 
             while! call.ResponseStream.MoveNext() do
                 for write in call.ResponseStream.Current.Writes do
-                    found.Add(write.Key.ToStringUtf8(), int64 write.Revision)
+                    writes.Add(write.Key.ToStringUtf8(), int64 write.Revision)
 
-            return List.ofSeq found
+            return List.ofSeq writes
         }
 
     /// How the table follows, whichever node pulls for it.

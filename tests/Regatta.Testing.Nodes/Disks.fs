@@ -23,21 +23,21 @@ module private Ioctl =
 /// A file system in a file with simulated power loss: after `Restore` it has only synced data. kill -9 does not show missing syncs, because
 /// the kernel keeps written data.
 type Ext4Disk(megabytes: int) =
-    let scratch = new Scratch()
-    let image = scratch.Sub "disk.img"
-    let mount = scratch.Sub "disk"
-    let attach () = Machine.must "mount" [ "-o"; "loop"; image; mount ] |> ignore
-    let detach () = Machine.must "umount" [ mount ] |> ignore
+    let scratch = new TempDirectory()
+    let image = scratch.PathOf "disk.img"
+    let mount = scratch.PathOf "disk"
+    let attach () = Machine.runOrFail "mount" [ "-o"; "loop"; image; mount ] |> ignore
+    let detach () = Machine.runOrFail "umount" [ mount ] |> ignore
 
     do
         Directory.CreateDirectory mount |> ignore
-        Machine.must "truncate" [ "-s"; $"{megabytes}M"; image ] |> ignore
+        Machine.runOrFail "truncate" [ "-s"; $"{megabytes}M"; image ] |> ignore
         // No space is reserved for root.
-        Machine.must "mkfs.ext4" [ "-q"; "-F"; "-m"; "0"; image ] |> ignore
+        Machine.runOrFail "mkfs.ext4" [ "-q"; "-F"; "-m"; "0"; image ] |> ignore
         attach ()
 
     /// Skips the test with a message if the machine does not allow this.
-    static member Needs what =
+    static member Require what =
         Machine.needsRoot what
         Machine.needsCommand what "mkfs.ext4"
         Machine.needsCommand what "losetup"
@@ -72,45 +72,45 @@ type Ballast(directory: string) =
     member _.FreeBytes = DriveInfo(directory).AvailableFreeSpace
 
     /// Takes space until no more than so many bytes are left.
-    member ballast.FillUpTo(left: int64) =
-        let missing = ballast.FreeBytes - left
-        let there = if File.Exists file then FileInfo(file).Length else 0L
+    member ballast.FillLeaving(freeBytes: int64) =
+        let toFill = ballast.FreeBytes - freeBytes
+        let currentSize = if File.Exists file then FileInfo(file).Length else 0L
 
-        if missing > 0L then
+        if toFill > 0L then
             // Blocks that are promised to a file are gone for all others, without a byte's being written. What the file system does not promise, writes take.
-            Machine.run (TimeSpan.FromMinutes 1.0) "fallocate" [ "-o"; string there; "-l"; string missing; file ] |> ignore
+            Machine.run (TimeSpan.FromMinutes 1.0) "fallocate" [ "-o"; string currentSize; "-l"; string toFill; file ] |> ignore
 
         use file = new FileStream(file, FileMode.Append, FileAccess.Write, FileShare.None, 1)
         let block = Array.zeroCreate<byte> 65536
         let mutable full = false
 
-        while not full && ballast.FreeBytes > left do
+        while not full && ballast.FreeBytes > freeBytes do
             try
-                file.Write(block, 0, int (min (int64 block.Length) (ballast.FreeBytes - left)))
+                file.Write(block, 0, int (min (int64 block.Length) (ballast.FreeBytes - freeBytes)))
             with :? IOException ->
                 full <- true
 
     /// Gives the space back, for good: without the sync a loss of power would bring the file back.
-    member _.MakeRoom() =
+    member _.Release() =
         File.Delete file
-        Machine.must "sync" [ "-f"; directory ] |> ignore
+        Machine.runOrFail "sync" [ "-f"; directory ] |> ignore
 
 /// A small file system in memory, to be filled up.
 type SmallDisk(megabytes: int) =
-    let scratch = new Scratch()
-    let mount = scratch.Sub "disk"
+    let scratch = new TempDirectory()
+    let mount = scratch.PathOf "disk"
     let ballast = Ballast mount
 
     do
         Directory.CreateDirectory mount |> ignore
-        Machine.must "mount" [ "-t"; "tmpfs"; "-o"; $"size={megabytes}m"; "tmpfs"; mount ] |> ignore
+        Machine.runOrFail "mount" [ "-t"; "tmpfs"; "-o"; $"size={megabytes}m"; "tmpfs"; mount ] |> ignore
 
     member _.Path = mount
     member _.FreeBytes = ballast.FreeBytes
-    member _.FillUpTo(left: int64) = ballast.FillUpTo left
-    member _.MakeRoom() = ballast.MakeRoom()
+    member _.FillLeaving(freeBytes: int64) = ballast.FillLeaving freeBytes
+    member _.Release() = ballast.Release()
 
     interface IDisposable with
         member _.Dispose() =
-            Machine.must "umount" [ mount ] |> ignore
+            Machine.runOrFail "umount" [ mount ] |> ignore
             (scratch :> IDisposable).Dispose()

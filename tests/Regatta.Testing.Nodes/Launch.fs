@@ -38,8 +38,8 @@ module Launch =
 
     /// `regatta follower`, in the same way.
     let followerNode (leader: string list) (id: int) (data: string) (site: Ports list) (options: string list) =
-        let followed = [ "--replication.leader-address"; String.concat "," leader ]
-        node "follower" id data site[id - 1] (List.map raft site) (followed @ options)
+        let upstreamArgs = [ "--replication.leader-address"; String.concat "," leader ]
+        node "follower" id data site[id - 1] (List.map raft site) (upstreamArgs @ options)
 
     /// `regatta leader`, one production node, with further options.
     let leader (data: string) (ports: Ports) (options: string list) = siteNode 1 data [ ports ] options

@@ -20,8 +20,7 @@ type CommandOutput = { ExitCode: int; Out: string; Error: string }
 module Machine =
     let isRoot = OperatingSystem.IsLinux() && Environment.IsPrivilegedProcess
 
-    /// Whether a command is installed.
-    let isThere name =
+    let isInstalled name =
         let directories =
             (match Environment.GetEnvironmentVariable "PATH" with
              | null -> ""
@@ -32,13 +31,13 @@ module Machine =
         |> Seq.exists (fun directory -> File.Exists(Path.Combine(directory, name)))
 
     /// Outside Linux, skips a test that starts a program which a .NET developer need not have, or which has other options there.
-    let needsSystemFor (program: string) =
+    let needsLinuxFor (program: string) =
         if not (List.contains (nonNull (System.IO.Path.GetFileName program)) [ "dotnet"; "git"; "regatta" ]) then
             Needs.linux $"the command {program}"
 
     /// Runs a command to its end and returns what it printed. A command that is still running at the deadline is killed, and that is an error.
-    let run (deadline: TimeSpan) (file: string) (arguments: string seq) =
-        needsSystemFor file
+    let run (timeout: TimeSpan) (file: string) (arguments: string seq) =
+        needsLinuxFor file
         let start = ProcessStartInfo(file, arguments, RedirectStandardOutput = true, RedirectStandardError = true)
 
         let command =
@@ -49,20 +48,20 @@ module Machine =
         use command = command
         let output = command.StandardOutput.ReadToEndAsync()
         let error = command.StandardError.ReadToEndAsync()
-        use limit = new CancellationTokenSource(deadline)
+        use cts = new CancellationTokenSource(timeout)
 
         try
-            command.WaitForExitAsync(limit.Token).GetAwaiter().GetResult()
+            command.WaitForExitAsync(cts.Token).GetAwaiter().GetResult()
         with :? OperationCanceledException ->
             command.Kill(entireProcessTree = true)
-            failwith $"%s{file} was still running after {deadline}"
+            failwith $"%s{file} was still running after {timeout}"
 
         { ExitCode = command.ExitCode
           Out = output.GetAwaiter().GetResult()
           Error = error.GetAwaiter().GetResult() }
 
     /// Runs a command that must succeed.
-    let must file arguments =
+    let runOrFail file arguments =
         let result = run (TimeSpan.FromMinutes 2.0) file arguments
 
         if result.ExitCode <> 0 then
@@ -84,8 +83,8 @@ module Machine =
 
     /// Skips the test with a message if a command is not installed.
     let needsCommand what name =
-        needsSystemFor name
-        if not (isThere name) then skiptest $"left out: {what} needs the command {name}, which is not installed"
+        needsLinuxFor name
+        if not (isInstalled name) then skiptest $"left out: {what} needs the command {name}, which is not installed"
 
     /// Skips the test with a message if we are not root.
     let needsRoot what = if not isRoot then skiptest $"left out: {what} needs root on Linux"

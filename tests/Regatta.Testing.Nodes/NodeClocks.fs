@@ -9,7 +9,7 @@ open Regatta.Testing
 
 /// Sets the time of day of each node while it runs (with libfaketime). Other clocks are not affected. Without the library all nodes use the
 /// machine's time.
-type NodeClocks(scratch: Scratch) =
+type NodeClocks(scratch: TempDirectory) =
     static let library =
         [ "x86_64-linux-gnu"; "aarch64-linux-gnu" ]
         |> List.map (fun machine -> $"/usr/lib/{machine}/faketime/libfaketimeMT.so.1")
@@ -26,12 +26,12 @@ type NodeClocks(scratch: Scratch) =
     static member CanBeSet = library.IsSome
 
     /// The prefix of a command that gives a node the next clock.
-    member _.Next() =
+    member _.NextPrefix() =
         match library with
         | None -> []
         | Some path ->
-            let file = Path.Combine(scratch.Sub "clocks", string files.Count)
-            Directory.CreateDirectory(scratch.Sub "clocks") |> ignore
+            let file = Path.Combine(scratch.PathOf "clocks", string files.Count)
+            Directory.CreateDirectory(scratch.PathOf "clocks") |> ignore
             files.Add file
             set file TimeSpan.Zero
 
@@ -46,7 +46,7 @@ type NodeClocks(scratch: Scratch) =
 
             "env" :: environment
 
-    member clocks.Give(start: NodeStart) = { start with Prefix = clocks.Next() @ start.Prefix }
+    member clocks.Assign(start: NodeStartInfo) = { start with Prefix = clocks.NextPrefix() @ start.Prefix }
 
     member _.Count = files.Count
 
@@ -54,13 +54,13 @@ type NodeClocks(scratch: Scratch) =
     member _.Jump(clock: int, offset: TimeSpan) = set files[clock] offset
 
     /// Until the node that listens there sees a time of day that is about so far from the machine's.
-    member _.Shown(rest: int, offset: TimeSpan) =
+    member _.WaitForOffset(restPort: int, offset: TimeSpan) =
         task {
-            let mutable isShown = false
+            let mutable isApplied = false
 
-            while not isShown do
-                use! reply = http.GetAsync $"http://127.0.0.1:{rest}/healthz"
-                let off = reply.Headers.Date.Value - DateTimeOffset.UtcNow - offset
-                isShown <- abs off.TotalMinutes < 10.0
-                if not isShown then do! Task.Delay(TimeSpan.FromMilliseconds 20.0, TimeProvider.System)
+            while not isApplied do
+                use! reply = http.GetAsync $"http://127.0.0.1:{restPort}/healthz"
+                let drift = reply.Headers.Date.Value - DateTimeOffset.UtcNow - offset
+                isApplied <- abs drift.TotalMinutes < 10.0
+                if not isApplied then do! Task.Delay(TimeSpan.FromMilliseconds 20.0, TimeProvider.System)
         }

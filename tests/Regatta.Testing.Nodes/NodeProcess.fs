@@ -48,7 +48,7 @@ type private Tail(capacity: int) =
 
 /// How to start a node: `Prefix` is what runs it (strace and its options, or nothing), `Regatta` is the path of the program, `Arguments` is
 /// what follows it.
-type NodeStart = { Prefix: string list; Regatta: string; Arguments: string list; Rest: int }
+type NodeStartInfo = { Prefix: string list; Regatta: string; Arguments: string list; Rest: int }
 
 /// The result of a node's start.
 type Readiness =
@@ -58,14 +58,14 @@ type Readiness =
     | Ended
 
 /// A `regatta` node in a process of its own. What it prints is kept, and is part of every failure's message. Disposing it kills it if it still runs.
-type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: ConcurrentQueue<string>) =
+type NodeProcess private (proc: Process, rest: Uri, tail: Tail, internalErrors: ConcurrentQueue<string>) =
     /// Asks nodes of any CA.
     static let http =
         let tls = SslClientAuthenticationOptions(RemoteCertificateValidationCallback = fun _ _ _ _ -> true)
         new HttpClient(new SocketsHttpHandler(UseProxy = false, SslOptions = tls), Timeout = TimeSpan.FromSeconds 10.0)
 
     /// Generous: a debug build that shares two cores with another test project.
-    static let patience = TimeSpan.FromSeconds 120.0
+    static let defaultTimeout = TimeSpan.FromSeconds 120.0
 
     /// The answer of /readyz; None while the port is closed.
     static let readiness (rest: Uri) =
@@ -79,24 +79,24 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
             | :? TaskCanceledException -> return None
         }
 
-    let exitWithin (limit: TimeSpan) =
+    let exitWithin (timeout: TimeSpan) =
         task {
-            use source = new CancellationTokenSource(limit)
+            use source = new CancellationTokenSource(timeout)
 
             try
-                do! running.WaitForExitAsync source.Token
-                return Some running.ExitCode
+                do! proc.WaitForExitAsync source.Token
+                return Some proc.ExitCode
             with :? OperationCanceledException ->
                 return None
         }
 
-    member _.Id = running.Id
+    member _.Id = proc.Id
 
     /// Then Output is complete: the process is gone before the last of what it printed has been read.
     member _.HasExited =
-        let exited = running.HasExited
+        let exited = proc.HasExited
 
-        if exited then running.WaitForExit()
+        if exited then proc.WaitForExit()
 
         exited
 
@@ -104,15 +104,15 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
     member _.Output = tail.Text
 
     /// What it asked to be told of: the first lines that say so, however much it printed since.
-    member _.Mistakes = List.ofSeq mistakes
+    member _.InternalErrors = List.ofSeq internalErrors
 
-    member node.Fail(what: string) : 'a =
-        failtest $"{what} (seed {Seed.current}){Environment.NewLine}--- the node printed last:{Environment.NewLine}{node.Output}"
+    member node.Fail(message: string) : 'a =
+        failtest $"{message} (seed {Seed.current}){Environment.NewLine}--- the node printed last:{Environment.NewLine}{node.Output}"
 
     /// Starts the process and returns at once.
-    static member Start(start: NodeStart) =
+    static member Start(start: NodeStartInfo) =
         let command = start.Prefix @ [ start.Regatta ] @ start.Arguments
-        Machine.needsSystemFor command.Head
+        Machine.needsLinuxFor command.Head
 
         let info =
             ProcessStartInfo(
@@ -125,41 +125,43 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
 
         info.Environment["DOTNET_NOLOGO"] <- "1"
         let tail = Tail 300
-        let mistakes = ConcurrentQueue<string>()
-        let running = new Process(StartInfo = info)
+        let internalErrors = ConcurrentQueue<string>()
+        let proc = new Process(StartInfo = info)
 
-        let note (line: string) =
+        let record (line: string) =
             tail.Add line
 
-            if mistakes.Count < 10 && line.Contains("please report", StringComparison.Ordinal) then mistakes.Enqueue line
+            if internalErrors.Count < 10 && line.Contains("please report", StringComparison.Ordinal) then
+                internalErrors.Enqueue line
 
-        let keep (line: DataReceivedEventArgs) = Option.iter note (Option.ofObj line.Data)
-        running.OutputDataReceived.Add keep
-        running.ErrorDataReceived.Add keep
-        running.Start() |> ignore
-        running.BeginOutputReadLine()
-        running.BeginErrorReadLine()
+        let onLine (line: DataReceivedEventArgs) = Option.iter record (Option.ofObj line.Data)
+        proc.OutputDataReceived.Add onLine
+        proc.ErrorDataReceived.Add onLine
+        proc.Start() |> ignore
+        proc.BeginOutputReadLine()
+        proc.BeginErrorReadLine()
         let scheme = if List.contains "--tls.cert" start.Arguments then "https" else "http"
-        new NodeProcess(running, Uri $"{scheme}://127.0.0.1:{start.Rest}", tail, mistakes)
+        new NodeProcess(proc, Uri $"{scheme}://127.0.0.1:{start.Rest}", tail, internalErrors)
 
-    /// Waits until /readyz says 200, or something that `final` takes for the last word, or until the process has ended.
-    member node.Settled(final: string -> bool) =
+    /// Waits until /readyz says 200, or something that `isFinal` takes for the last word, or until the process has ended.
+    member node.WaitForStartup(isFinal: string -> bool) =
         task {
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let mutable settled = None
 
             while Option.isNone settled do
-                let! answer = readiness rest
+                let! response = readiness rest
 
                 settled <-
-                    match answer with
+                    match response with
                     | Some(HttpStatusCode.OK, _) -> Some Ready
-                    | Some(_, text) when final text -> Some(NotReady text)
+                    | Some(_, text) when isFinal text -> Some(NotReady text)
                     | _ when node.HasExited -> Some Ended
                     | _ -> None
 
                 if Option.isNone settled then
-                    if since.Elapsed > patience then node.Fail $"the node was not ready after {patience}; /readyz says %A{answer}"
+                    if stopwatch.Elapsed > defaultTimeout then
+                        node.Fail $"the node was not ready after {defaultTimeout}; /readyz says %A{response}"
 
                     do! Task.Delay(TimeSpan.FromMilliseconds 20.0, TimeProvider.System)
 
@@ -167,50 +169,50 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
         }
 
     /// Waits until /readyz says 200: every table accepts writes.
-    member node.Ready() =
+    member node.WaitForReady() =
         task {
-            let! settled = node.Settled(fun _ -> false)
+            let! settled = node.WaitForStartup(fun _ -> false)
 
-            if settled <> Ready then node.Fail $"the node ended with exit code {running.ExitCode} before it was ready"
+            if settled <> Ready then node.Fail $"the node ended with exit code {proc.ExitCode} before it was ready"
         }
 
     /// Its exit code, once it has ended by itself.
-    member node.Exit(limit: TimeSpan) =
+    member node.WaitForExit(timeout: TimeSpan) =
         task {
-            match! exitWithin limit with
+            match! exitWithin timeout with
             | Some code ->
                 // Until the pipes are empty as well, so that Output is complete.
-                running.WaitForExit()
+                proc.WaitForExit()
                 return code
-            | None -> return node.Fail $"the node still ran after {limit}"
+            | None -> return node.Fail $"the node still ran after {timeout}"
         }
 
     /// kill -9, and waits until it is gone.
     member node.Kill() =
         task {
-            running.Kill()
-            let! code = node.Exit patience
+            proc.Kill()
+            let! code = node.WaitForExit defaultTimeout
             ignore code
         }
 
     /// SIGSTOP: the process is paused, and its connections stay open.
-    member node.Pause() = if not (Machine.signal Signal.pause running.Id) then node.Fail "the node was gone before it got SIGSTOP"
+    member node.Pause() = if not (Machine.signal Signal.pause proc.Id) then node.Fail "the node was gone before it got SIGSTOP"
 
     /// SIGCONT.
-    member node.Resume() = if not (Machine.signal Signal.resume running.Id) then node.Fail "the node was gone before it got SIGCONT"
+    member node.Resume() = if not (Machine.signal Signal.resume proc.Id) then node.Fail "the node was gone before it got SIGCONT"
 
     /// SIGTERM; its exit code, which must come within the limit.
-    member node.Terminate(limit: TimeSpan) =
+    member node.Terminate(timeout: TimeSpan) =
         task {
-            if not (Machine.signal Signal.terminate running.Id) then node.Fail "the node was gone before it got SIGTERM"
+            if not (Machine.signal Signal.terminate proc.Id) then node.Fail "the node was gone before it got SIGTERM"
 
-            return! node.Exit limit
+            return! node.WaitForExit timeout
         }
 
     interface IDisposable with
         member _.Dispose() =
-            if not running.HasExited then
-                running.Kill(entireProcessTree = true)
-                running.WaitForExit()
+            if not proc.HasExited then
+                proc.Kill(entireProcessTree = true)
+                proc.WaitForExit()
 
-            running.Dispose()
+            proc.Dispose()

@@ -13,13 +13,13 @@ open Regatta.Testing
 type Series = { Labels: Map<string, string>; Sample: float }
 
 /// A real Prometheus in a process of its own, which ends when this is disposed.
-type Prometheus private (running: Process, http: HttpClient, ports: Ports) =
-    static let patience = TimeSpan.FromSeconds 60.0
+type Prometheus private (proc: Process, http: HttpClient, ports: Ports) =
+    static let defaultTimeout = TimeSpan.FromSeconds 60.0
 
-    static let series (found: JsonElement) =
-        let value = (found.GetProperty "value").Item(1).GetString()
+    static let series (json: JsonElement) =
+        let value = (json.GetProperty "value").Item(1).GetString()
 
-        { Labels = Map [ for label in (found.GetProperty "metric").EnumerateObject() -> label.Name, string (label.Value.GetString()) ]
+        { Labels = Map [ for label in (json.GetProperty "metric").EnumerateObject() -> label.Name, string (label.Value.GetString()) ]
           Sample = Double.Parse(string value, CultureInfo.InvariantCulture) }
 
     /// With a configuration file, and a directory for its data.
@@ -35,10 +35,10 @@ type Prometheus private (running: Process, http: HttpClient, ports: Ports) =
                   $"--web.listen-address=127.0.0.1:{ports.Base}"
                   "--log.level=error" ]
 
-            let running = Process.Start("setsid", arguments)
+            let proc = Process.Start("setsid", arguments)
             let http = new HttpClient(new SocketsHttpHandler(UseProxy = false), BaseAddress = Uri $"http://127.0.0.1:{ports.Base}")
-            let prometheus = new Prometheus(running, http, ports)
-            do! prometheus.Until("it is ready", prometheus.IsReady)
+            let prometheus = new Prometheus(proc, http, ports)
+            do! prometheus.WaitUntil("it is ready", prometheus.IsReady)
             return prometheus
         }
 
@@ -49,22 +49,22 @@ type Prometheus private (running: Process, http: HttpClient, ports: Ports) =
             try
                 use! reply = http.GetAsync "/-/ready"
                 return reply.IsSuccessStatusCode
-            with :? HttpRequestException when not running.HasExited ->
+            with :? HttpRequestException when not proc.HasExited ->
                 return false
         }
 
     /// Waits for a condition; an error after the limit, which is a minute if it is not given.
-    member _.Until(what: string, holds: unit -> Task<bool>, ?limit: TimeSpan) : Task<unit> =
+    member _.WaitUntil(what: string, condition: unit -> Task<bool>, ?limit: TimeSpan) : Task<unit> =
         task {
-            let patience = defaultArg limit patience
-            let since = Stopwatch.StartNew()
-            let! first = holds ()
+            let timeout = defaultArg limit defaultTimeout
+            let stopwatch = Stopwatch.StartNew()
+            let! first = condition ()
             let mutable isDone = first
 
             while not isDone do
-                if since.Elapsed > patience then failwith $"Prometheus: not after {patience}: {what}"
+                if stopwatch.Elapsed > timeout then failwith $"Prometheus: not after {timeout}: {what}"
                 do! Task.Delay(TimeSpan.FromMilliseconds 100.0, TimeProvider.System)
-                let! next = holds ()
+                let! next = condition ()
                 isDone <- next
         }
 
@@ -81,7 +81,7 @@ type Prometheus private (running: Process, http: HttpClient, ports: Ports) =
     member prometheus.Query(expression: string) : Task<Series list> =
         task {
             let! data = prometheus.Get $"/api/v1/query?query={Uri.EscapeDataString expression}"
-            return [ for found in (data.GetProperty "result").EnumerateArray() -> series found ]
+            return [ for json in (data.GetProperty "result").EnumerateArray() -> series json ]
         }
 
     /// The names of the alerts that have fired in the last seconds.
@@ -100,10 +100,10 @@ type Prometheus private (running: Process, http: HttpClient, ports: Ports) =
 
     interface IDisposable with
         member _.Dispose() =
-            if not running.HasExited then
-                running.Kill()
-                running.WaitForExit()
+            if not proc.HasExited then
+                proc.Kill()
+                proc.WaitForExit()
 
-            running.Dispose()
+            proc.Dispose()
             http.Dispose()
             (ports :> IDisposable).Dispose()

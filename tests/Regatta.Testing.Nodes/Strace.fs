@@ -10,9 +10,9 @@ open System.Threading.Tasks
 type SyncFault =
     | FailsWithEio
     /// Does nothing and reports success, like a missing sync.
-    | OnlyPretends
+    | FakesSuccess
     /// Takes so many milliseconds more.
-    | TakesLonger of milliseconds: int
+    | DelayedBy of milliseconds: int
     /// Does not return until strace detaches.
     | Hangs
 
@@ -21,12 +21,12 @@ type FaultySyncs private (tracer: Process, log: string, attached: TaskCompletion
     static let injection fault =
         match fault with
         | FailsWithEio -> "inject=fsync,fdatasync:error=EIO"
-        | OnlyPretends -> "inject=fsync,fdatasync:retval=0"
-        | TakesLonger milliseconds -> $"inject=fsync,fdatasync:delay_enter={milliseconds * 1000}"
+        | FakesSuccess -> "inject=fsync,fdatasync:retval=0"
+        | DelayedBy milliseconds -> $"inject=fsync,fdatasync:delay_enter={milliseconds * 1000}"
         | Hangs -> "inject=fsync,fdatasync:delay_enter=86400s"
 
     /// Skips the test with a message if the machine does not allow this.
-    static member Needs what =
+    static member Require what =
         Machine.needsRoot what
         Machine.needsCommand what "strace"
 
@@ -67,15 +67,16 @@ type FaultySyncs private (tracer: Process, log: string, attached: TaskCompletion
     member _.Ended = tracer.WaitForExitAsync()
 
     /// When each faulty sync of a file or directory was called whose path has this in it.
-    member _.FaultsOf(part: string) =
+    member _.FaultsOf(pathPart: string) =
         File.ReadLines log
-        |> Seq.filter (fun line -> line.Contains("(INJECTED)", StringComparison.Ordinal) && line.Contains(part, StringComparison.Ordinal))
+        |> Seq.filter (fun line ->
+            line.Contains("(INJECTED)", StringComparison.Ordinal) && line.Contains(pathPart, StringComparison.Ordinal))
         |> Seq.map (fun line -> line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1])
         |> Seq.map (fun seconds -> DateTimeOffset.UnixEpoch.AddSeconds(Double.Parse(seconds, CultureInfo.InvariantCulture)))
         |> List.ofSeq
 
     /// Whether a sync has begun of a file or directory whose path has this in it.
-    member _.HasSeen(part: string) = File.ReadAllText(log).Contains(part, StringComparison.Ordinal)
+    member _.HasSeen(pathPart: string) = File.ReadAllText(log).Contains(pathPart, StringComparison.Ordinal)
 
     /// When each faulty sync was called.
     member syncs.Faults = syncs.FaultsOf ""

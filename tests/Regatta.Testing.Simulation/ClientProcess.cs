@@ -68,7 +68,7 @@ public sealed class ClientProcess : IDisposable
             InputIsTerminal = false,
             Output = output,
             OutputIsTerminal = false,
-            Error = errors,
+            StandardError = errors,
             ErrorIsTerminal = false,
             Environment = new Dictionary<string, string>(environment) { ["XDG_CONFIG_HOME"] = ProcessFiles.Root },
             Clock = _sockets.Machine,

@@ -57,7 +57,7 @@ public sealed class Node
     public string Relay => (IsServing ? _process!.State.Upstream.Relay?.Name : null) ?? "";
 
     /// <summary>The latest epoch that it knows; null: it does not serve.</summary>
-    public SiteEpoch? Epoch => IsServing ? _process!.State.Latest : null;
+    public SiteEpoch? Epoch => IsServing ? _process!.State.LatestEpoch : null;
 
     /// <summary>As by SIGSTOP.</summary>
     public bool IsPaused
@@ -144,7 +144,7 @@ public sealed class Node
 
     /// <summary>The staleness that a read of a table would report now; null: unknown.</summary>
     public TimeSpan? StalenessOf(string table) =>
-        IsServing && _process!.WatermarkOf(table) is { } time and not TableFreshness.Unknown ? Machine.GetElapsedTime(time) : null;
+        IsServing && _process!.WatermarkOf(table) is { } time and not TableFreshness.UnknownTimestamp ? Machine.GetElapsedTime(time) : null;
 
     /// <summary>Sets what happens to its packets to one node, of any site.</summary>
     /// <param name="bitsPerSecond">Null: unlimited. Ignored within a site.</param>
@@ -188,7 +188,7 @@ public sealed class Node
     public async Task RunAsync(string[] flags, CancellationToken interrupted)
     {
         Command command = new("node");
-        NodeFlags known = new(command);
+        NodeConfigFlags known = new(command);
         ParseResult parsed = command.Parse(flags);
         if (parsed.Errors is [var error, ..])
             throw new ArgumentException(error.Message, nameof(flags));

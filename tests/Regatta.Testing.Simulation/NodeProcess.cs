@@ -45,11 +45,11 @@ internal sealed class NodeProcess
 
     public bool IsServing => _running is not null && !_terminated.IsCancellationRequested && !Ended.IsCompleted;
 
-    public IEnumerable<(string Name, ITableStore Store)> Tables => _running!.Parts.Get<ServedTables>().Snapshot.Tables
-        .Select(static table => (table.Name, table.Group)).Prepend((Name: "the catalogue", _running.Parts.Get<TableCatalogue>().Group))
+    public IEnumerable<(string Name, ITableStore Store)> Tables => _running!.Services.Get<ServedTables>().Snapshot.Tables
+        .Select(static table => (table.Name, table.Group)).Prepend((Name: "the catalogue", _running.Services.Get<TableCatalogue>().Group))
         .Select(static table => (table.Name, (ITableStore)table.Group.Reader));
 
-    public SiteState State => _running!.Parts.Get<SiteLeadership>().Current;
+    public SiteState State => _running!.Services.Get<SiteLeadership>().Current;
 
     public int? RestPort => IsServing ? _running!.RestAddress.Port : null;
 
@@ -60,23 +60,23 @@ internal sealed class NodeProcess
         BuildGrpcServer = (_, address, tls, port, services, connections, _, _) =>
             new Listener(_sockets, address, tls, connections).With(port, services),
         ServesHttp = false,
-        Schemas = new InlineSchemas(),
+        SchemaEvaluator = new InlineSchemas(),
         NewHttpHandler = (_, _) => new InternetHandler(_node.Site.World, _sockets.Died),
     };
 
     public Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken token)
     {
-        IServiceProvider parts = _running!.Parts;
+        IServiceProvider parts = _running!.Services;
         RequestDelegate serve = request.RequestUri!.AbsolutePath switch
         {
-            "/readyz" => http => HttpBodies.WriteAsync(http, NotReadyReasons.Count == 0 ? 200 : 503, HttpBodies.Text, ""),
+            "/readyz" => http => HttpBodies.WriteAsync(http, NotReadyReasons.Count == 0 ? 200 : 503, HttpBodies.TextContentType, ""),
             "/metrics" => http => CapturedRuntime.RunAlone(() => parts.Get<MetricsEndpoint>().ServeAsync(http)),
-            _ => parts.Create<KvApi>(parts.Get<GrpcPorts>().V1, false, new AllowedHosts([])).Handler(),
+            _ => parts.Create<KvHttpApi>(parts.Get<GrpcPorts>().V1, false, new HostHeaderAllowlist([])).CreateHandler(),
         };
-        return new HttpCall(_httpPorts).SendAsync(request, serve, parts.Get<PortFactory>().ForTools(), token);
+        return new HttpCall(_httpPorts).SendAsync(request, serve, parts.Get<PortFactory>().CreateHttpConnections(), token);
     }
 
-    public long? WatermarkOf(string table) => _running!.Parts.Get<ServedTables>().Snapshot.Find(table)?.Freshness.Timestamp;
+    public long? WatermarkOf(string table) => _running!.Services.Get<ServedTables>().Snapshot.Find(table)?.Freshness.FreshAsOf;
 
     public void Kill() => _sockets.CloseAll();
 
@@ -109,12 +109,12 @@ internal sealed class NodeProcess
     {
         Site site = _node.Site;
         if (directory.Identity.State == NodeState.New)
-            directory.Join(await options.Site!.NewHistory!(token), site.Founders);
+            directory.Join(await options.Site!.GetHistoryId!(token), site.Founders);
         SimulatedHost host = (SimulatedHost)_node.OpenGroups(options);
         if (host.Disk.IsCopy)
         {
             directory.SetMayLackWrites(true);
-            directory.TakeCopy();
+            directory.AcceptCopy();
         }
 
         host.Disk.IsCopy = false;

@@ -125,15 +125,20 @@ public sealed class Site
     public bool Recover(Node survivor)
     {
         (NodeIdentity old, var tables) = (survivor.Identity, NewestOf([Cluster.Disks[survivor.Id]]));
-        if (tables.GetValueOrDefault(SiteMembership.CatalogueGroup)?.Position.Epoch is not SiteEpoch epoch || survivor.DamagedTables.Any())
+        if (tables.GetValueOrDefault(SiteMembership.CatalogueGroupId)?.Position.Epoch is not SiteEpoch epoch
+            || survivor.DamagedTables.Any())
             return false;
-        bool leads = epoch.Number == 0 ? old.LeadsFirstEpoch : epoch.Site == old.Site;
+        bool leads = epoch.Number == 0 ? old.LeadsFirstEpoch : epoch.Site == old.SiteId;
         Guid id = World.Scheduler.NewGuid();
-        (Nodes, _stores) = ([survivor], [leads || old.Succeeds is not null ? SiteEpoch.RecoveredSiteId(id, World.Clock.GetUtcNow()) : id]);
+        (Nodes, _stores) =
+            ([survivor], [leads || old.PredecessorEpoch is not null ? SiteEpoch.RecoveredSiteId(id, World.Clock.GetUtcNow()) : id]);
         Load(tables);
         File.Delete(Path.Combine(survivor.Data, "voter.json"));
         survivor.Identity =
-            new NodeIdentity(Role, old.NodeId, old.History, Id, NodeState.Member, []) { Succeeds = leads ? epoch : old.Succeeds };
+            new NodeIdentity(Role, old.NodeId, old.HistoryId, Id, NodeState.Member, [])
+            {
+                PredecessorEpoch = leads ? epoch : old.PredecessorEpoch,
+            };
         return true;
     }
 

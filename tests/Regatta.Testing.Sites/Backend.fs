@@ -16,18 +16,17 @@ open Regatta.Testing
 type Link() =
     abstract Address: string
     /// For new connections.
-    abstract LeadTo: port: int option -> unit
+    abstract ForwardTo: port: int option -> unit
     /// In each direction.
     abstract Delay: TimeSpan -> unit
-    /// Resets all connections.
-    abstract Break: unit -> unit
+    abstract ResetConnections: unit -> unit
     /// To count or limit bytes. Only a real link has one.
     abstract Relay: Relay
 
-    /// Refuses connections until LeadTo is called.
+    /// Refuses connections until ForwardTo is called.
     member link.Close() =
-        link.LeadTo None
-        link.Break()
+        link.ForwardTo None
+        link.ResetConnections()
 
 /// The machine of one node.
 type internal IMachine =

@@ -15,10 +15,10 @@ open Grpc.Core
 type Outcome = { Code: int; Output: string; Errors: string }
 
 /// Time limit for everything that should happen soon.
-let patience = TimeSpan.FromSeconds 90.
+let testTimeout = TimeSpan.FromSeconds 90.
 
 /// Collects what a command prints. Thread-safe.
-type Printed() =
+type OutputBuffer() =
     inherit TextWriter()
     let text = StringBuilder()
     override _.Encoding = Encoding.UTF8
@@ -33,13 +33,13 @@ let clock () = backend.Clock
 let now () = backend.Clock.GetUtcNow()
 let sleep (milliseconds: float) = Task.Delay(TimeSpan.FromMilliseconds milliseconds, backend.Clock)
 let deadlineIn (time: TimeSpan) = Nullable((now () + time).UtcDateTime)
-let patiently () = CallOptions(deadline = deadlineIn patience)
+let withTestTimeout () = CallOptions(deadline = deadlineIn testTimeout)
 let bytes (text: string) = ByteString.CopyFromUtf8 text
 
 /// Returns a function for the time since this call.
 let stopwatch () =
-    let began = backend.Clock.GetTimestamp()
-    fun () -> backend.Clock.GetElapsedTime began
+    let startedAt = backend.Clock.GetTimestamp()
+    fun () -> backend.Clock.GetElapsedTime startedAt
 
 /// A gRPC channel to a port.
 let dial (port: int) certificates = backend.Dial(port, certificates)
@@ -61,7 +61,7 @@ let start arguments (output: Stream) (errors: TextWriter) interrupted = backend.
 let regatta (line: string) =
     task {
         use output = new MemoryStream()
-        use errors = new Printed()
+        use errors = new OutputBuffer()
 
         let! code =
             start (List.ofArray (line.Split(' ', StringSplitOptions.RemoveEmptyEntries))) output errors CancellationToken.None
@@ -83,20 +83,20 @@ let output (running: Task<Outcome>) =
 let succeeds (running: Task<Outcome>) : Task = output running
 
 /// Repeats a question until its answer is the expected one. A failure shows the last answer.
-let eventually (what: string) (isExpected: 'answer -> bool) (question: unit -> Task<'answer>) =
+let eventually (what: string) (isExpected: 'result -> bool) (probe: unit -> Task<'result>) =
     task {
         let elapsed = stopwatch ()
-        let! first = question ()
-        let mutable answer = first
+        let! first = probe ()
+        let mutable result = first
 
-        while not (isExpected answer) do
-            if elapsed () > patience then failtest $"waited {patience} until {what}: %A{answer}"
+        while not (isExpected result) do
+            if elapsed () > testTimeout then failtest $"waited {testTimeout} until {what}: %A{result}"
             do! sleep (Math.Clamp(elapsed().TotalMilliseconds / 10., 20., 500.))
-            let! next = question ()
-            answer <- next
+            let! next = probe ()
+            result <- next
     }
 
-let until (what: string) (question: unit -> Task<bool>) = eventually what id question
+let until (what: string) (probe: unit -> Task<bool>) = eventually what id probe
 
 /// Repeats a command until it prints the text, as output or as an error.
 let untilPrints (text: string) (command: unit -> Task<Outcome>) =
@@ -117,10 +117,10 @@ let statusOf (call: Task) =
         return status.StatusCode
     }
 
-let expectStatus (expected: StatusCode) (why: string) (call: Task) =
+let expectStatus (expected: StatusCode) (reason: string) (call: Task) =
     task {
         let! status = statusOf call
-        Expect.equal status expected why
+        Expect.equal status expected reason
     }
 
 /// Each line must succeed.

@@ -16,7 +16,7 @@ let private using (create: unit -> Fleet) (body: Fleet -> Task<unit>) =
 let withFleet hosting body = using (fun () -> Fleet.Real hosting) body
 
 /// A test on real nodes in this process.
-let drill (name: string) body = testCaseTask name (fun () -> withFleet InProcess body)
+let onRealNodes (name: string) body = testCaseTask name (fun () -> withFleet InProcess body)
 
 /// A test on real nodes that each have a process.
 let onProcesses (name: string) body = testCaseTask name (fun () -> withFleet OwnProcesses body)
@@ -27,10 +27,10 @@ let onlySimulated (name: string) body =
     testSequencedGroup "simulated" (testCase name (fun () -> Worker.run name))
 
 /// A test in the simulator. The long tier also runs it on real nodes.
-let simulated (name: string) body = TestList([ onlySimulated name body; Tier.long (drill $"{name}, on real nodes" body) ], Normal)
+let simulated (name: string) body = TestList([ onlySimulated name body; Tier.long (onRealNodes $"{name}, on real nodes" body) ], Normal)
 
 /// A test that real and simulated nodes must both pass, in every tier.
-let contract (name: string) body = TestList([ onlySimulated name body; drill $"{name}, on real nodes" body ], Normal)
+let contract (name: string) body = TestList([ onlySimulated name body; onRealNodes $"{name}, on real nodes" body ], Normal)
 
 /// The `main` of a project with simulated tests.
 let runWithWorker (root: Test) (argv: string array) = if argv = [| Worker.argument |] then Worker.serve () else TestEntry.run root argv

@@ -23,7 +23,7 @@ type NodeHosting =
 
 /// One node. It serves the table `default` through both APIs. Other sites reach it through `Link`.
 type Node internal (hosting: NodeHosting, machine: IMachine, command: string, options: string list, ports: Ports, link: Link) =
-    let log = new Printed()
+    let log = new OutputBuffer()
     let mutable running: (CancellationTokenSource * Task<int>) option = None
     let mutable child: NodeProcess option = None
     let mutable exitCode = None
@@ -52,7 +52,7 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
 
     member _.Ports = ports
     member _.Link = link
-    member _.AddressForSites = link.Address.Replace("http", scheme)
+    member _.ReplicationAddress = link.Address.Replace("http", scheme)
     member _.Endpoint = $"127.0.0.1:{ports.Clients}"
     member _.Rest = $"{scheme}://127.0.0.1:{ports.Rest}"
     member _.Data = machine.Data
@@ -67,7 +67,7 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     member node.Run(line: string) = regatta $"{line} --endpoints {node.Endpoint}"
 
     /// Undoes `Link.Close`.
-    member _.Reconnect() = link.LeadTo(Some ports.Replication)
+    member _.Reconnect() = link.ForwardTo(Some ports.Replication)
 
     member node.Metrics() = http.GetStringAsync $"{node.Rest}/metrics"
 
@@ -112,17 +112,17 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     member node.Put(key: string, value: string, ?lease: int64) =
         task {
             let request = Etcd.PutRequest(Key = bytes key, Value = bytes value, Lease = defaultArg lease 0L)
-            let! reply = Etcd.KV.KVClient(node.Etcd).PutAsync(request, patiently ())
+            let! reply = Etcd.KV.KVClient(node.Etcd).PutAsync(request, withTestTimeout ())
             return reply.Header.Revision
         }
 
     /// Waits until this node has applied a revision.
-    member node.Reaches(revision: int64) =
+    member node.WaitForRevision(revision: int64) =
         until $"the node has revision {revision}" (fun () ->
             task {
                 try
                     let request = Etcd.RangeRequest(Key = bytes "any", Serializable = true)
-                    let! reply = Etcd.KV.KVClient(node.Etcd).RangeAsync(request, patiently ())
+                    let! reply = Etcd.KV.KVClient(node.Etcd).RangeAsync(request, withTestTimeout ())
                     return reply.Header.Revision >= revision
                 with :? RpcException ->
                     return false
@@ -140,12 +140,12 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
                 return false
         }
 
-    member node.Ready() = if child.IsSome then child.Value.Ready() else until "the node is ready" node.IsReady
+    member node.WaitForReady() = if child.IsSome then child.Value.WaitForReady() else until "the node is ready" node.IsReady
 
     /// Starts the node and returns at once. Its options override the fleet's directory and addresses.
     member node.Launch(?more: string list) =
-        let given = options @ defaultArg more []
-        let has name = List.contains name given
+        let allOptions = options @ defaultArg more []
+        let has name = List.contains name allOptions
         let byDefault name value = if has name then [] else [ name; value ]
         if has "--tls.cert" then scheme <- "https"
 
@@ -157,8 +157,8 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
               yield! byDefault "--etcd.listen" $"{ports.Etcd}=default"
               if not (has "--replication.address" || has "--replication.enabled=false") then
                   yield! [ "--replication.address"; $"http://127.0.0.1:{ports.Replication}" ]
-                  yield! byDefault "--replication.advertise-address" node.AddressForSites
-              yield! given ]
+                  yield! byDefault "--replication.advertise-address" node.ReplicationAddress
+              yield! allOptions ]
 
         match hosting with
         | InProcess ->
@@ -182,7 +182,7 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
 
     member node.Start(?more: string list) =
         node.Launch(?more = more)
-        node.Ready()
+        node.WaitForReady()
 
     /// Starts a leader site while it cannot reach these nodes, so that it does not learn of their newer data.
     member node.StartUnawareOf(others: Node list) =
@@ -215,21 +215,21 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
 /// The fixture for sites, real or simulated. It owns their nodes, ports, directories and links.
 type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: unit -> unit) =
     let nodes = ResizeArray<Node>()
-    let running = ConcurrentBag<IAsyncDisposable>()
-    let held = ConcurrentBag<IDisposable>()
+    let asyncDisposables = ConcurrentBag<IAsyncDisposable>()
+    let disposables = ConcurrentBag<IDisposable>()
 
-    let log = new Printed()
-    do if hosting = InProcess then held.Add(backend.RecordLog log)
+    let log = new OutputBuffer()
+    do if hosting = InProcess then disposables.Add(backend.RecordLog log)
 
     let add machine command ports options =
-        let node = Node(hosting, machine, command, options, ports, backend.NewLink running.Add)
+        let node = Node(hosting, machine, command, options, ports, backend.NewLink asyncDisposables.Add)
         nodes.Add node
-        held.Add ports
+        disposables.Add ports
         node
 
     /// Real nodes in a temporary directory.
     static member Real(hosting: NodeHosting) =
-        let scratch = new Scratch()
+        let scratch = new TempDirectory()
         new Fleet(hosting, scratch.Path, (scratch :> IDisposable).Dispose)
 
     /// Starts nodes together, and waits until all are ready.
@@ -238,7 +238,7 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
             nodes |> List.iter _.Launch()
 
             for node in nodes do
-                do! node.Ready()
+                do! node.WaitForReady()
         }
 
     /// A path for backups and other files.
@@ -247,7 +247,7 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
     /// What the nodes in this process have logged. On real nodes it includes lines of other tests.
     member _.Log = log.ToString()
 
-    member fleet.Logs(text: string) : Task = until $"the log says {text}" (fun () -> Task.FromResult(fleet.Log.Contains text))
+    member fleet.WaitForLog(text: string) : Task = until $"the log says {text}" (fun () -> Task.FromResult(fleet.Log.Contains text))
 
     /// Stops a node during a call. In the simulator that is within a millisecond after the text is logged.
     member fleet.StopAt(text: string, node: Node, call: unit -> Task) =
@@ -263,7 +263,7 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
         }
 
     /// A link that leads nowhere yet.
-    member _.Link() = backend.NewLink running.Add
+    member _.Link() = backend.NewLink asyncDisposables.Add
 
     member fleet.Certificates(name: string) = IssuedCertificates(fleet.Path name, backdated = DateTimeOffset.UtcNow - now ())
 
@@ -280,7 +280,7 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
 
     /// A site that follows these nodes through their links, not started yet.
     member fleet.FollowerSite(upstream: Node list, size: int, options: string list) =
-        let addresses = upstream |> List.map _.AddressForSites |> String.concat ","
+        let addresses = upstream |> List.map _.ReplicationAddress |> String.concat ","
         fleet.Site("follower", size, [ "--replication.leader-address"; addresses ] @ options)
 
     /// A node that is not started yet, with all its options but those for addresses.
@@ -290,15 +290,15 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
     /// For each node of a site, a function that opens its Raft groups without a server.
     member _.Hosts(size: int, changelog) =
         let ports = [ for _ in 1..size -> backend.TakePorts() ]
-        ports |> List.iter (fun taken -> held.Add taken)
+        ports |> List.iter (fun block -> disposables.Add block)
         let members = ImmutableDictionary.CreateRange(dict [ for id in 1..size -> int64 id, $"127.0.0.1:{ports[id - 1].Raft}" ])
 
         let openHost (index: int) (machine: IMachine) () =
             task {
                 let site = SiteOptions(Name = "site", Members = members, ListenAddress = members[int64 index + 1L])
                 let options = GroupHostOptions(Changelog = changelog, Site = Option.toObj (if size > 1 then Some site else None))
-                let! host = machine.OpenGroups(options, held.Add)
-                running.Add host
+                let! host = machine.OpenGroups(options, disposables.Add)
+                asyncDisposables.Add host
                 return host
             }
 
@@ -325,8 +325,8 @@ type Fleet internal (hosting: NodeHosting, directory: string, deleteDirectory: u
             ValueTask(
                 task {
                     do! Task.WhenAll [| for node in nodes -> node.Stop() :> Task |]
-                    do! Task.WhenAll [| for one in running -> one.DisposeAsync().AsTask() |]
-                    held |> Seq.iter _.Dispose()
+                    do! Task.WhenAll [| for item in asyncDisposables -> item.DisposeAsync().AsTask() |]
+                    disposables |> Seq.iter _.Dispose()
                     AsyncDisposal.check deleteDirectory
                 }
             )

@@ -23,7 +23,7 @@ let private run (clock: TimeProvider) (arguments: string list) (output: Stream) 
             InputIsTerminal = false,
             Output = output,
             OutputIsTerminal = false,
-            Error = errors,
+            StandardError = errors,
             ErrorIsTerminal = false,
             Clock = clock,
             Environment = readOnlyDict [ "REGATTA_TIMEOUT", "60s"; "XDG_CONFIG_HOME", "/nowhere" ]
@@ -50,7 +50,7 @@ let private recover (data: string) =
 
 let private openGroups (directory: NodeDirectory) (options: GroupHostOptions) =
     task {
-        if isNull options.Site && directory.Identity.State = NodeState.New then directory.Found(Guid.NewGuid())
+        if isNull options.Site && directory.Identity.State = NodeState.New then directory.Bootstrap(Guid.NewGuid())
         let! host = GroupHost.OpenAsync(directory, options, NullLoggerFactory.Instance, TimeProvider.System)
         return host :> IGroupHost
     }
@@ -64,19 +64,19 @@ let private machine (command: string) (id: int) (data: string) =
         member _.Recover() = recover data
         member _.Simulated = invalidOp "a real node cannot have this fault: use `onlySimulated`"
 
-        member _.OpenGroups(options, own) =
-            if not directory.IsValueCreated then own directory.Value
+        member _.OpenGroups(options, register) =
+            if not directory.IsValueCreated then register directory.Value
             openGroups directory.Value options
 
         member _.CopyDisk isImage =
             let copy = $"{data}-{Guid.NewGuid():N}"
-            Machine.must "cp" [ "-a"; data; copy ] |> ignore
+            Machine.runOrFail "cp" [ "-a"; data; copy ] |> ignore
             if isImage then File.Delete(Path.Combine(copy, "place"))
 
             fun () ->
                 // The former directory stays, so that its inodes are not reused.
                 Directory.Move(data, $"{data}-{Guid.NewGuid():N}")
-                Machine.must "cp" [ "-a"; copy; data ] |> ignore }
+                Machine.runOrFail "cp" [ "-a"; copy; data ] |> ignore }
 
 /// Nodes log to the standard error that the process has when they start.
 let private standardError =
@@ -103,7 +103,7 @@ let create () =
     { new IBackend with
         member _.Clock = TimeProvider.System
         member _.Run(arguments, output, errors, interrupted) = run TimeProvider.System arguments output errors interrupted
-        member _.Dial(port, certificates) = Channels.to' port certificates
+        member _.Dial(port, certificates) = Channels.create port certificates
         member _.Connect options = new RegattaClient(options)
         member _.Send(request, token) = http.SendAsync(request, token)
         member _.RecordLog copy = standardError.Value.Subscribe(fun (text: string) -> copy.Write text)
@@ -112,13 +112,13 @@ let create () =
         member _.NewSite(command, size, directory) =
             [ for id in 1..size -> machine command id (Path.Combine(directory, $"data-{Guid.NewGuid():N}")) ]
 
-        member _.NewLink own =
+        member _.NewLink register =
             let relay = new Relay()
-            own relay
+            register relay
 
             { new Link() with
                 member _.Address = relay.Address
-                member _.LeadTo port = relay.LeadTo port
+                member _.ForwardTo port = relay.ForwardTo port
                 member _.Delay oneWay = relay.Delay oneWay
-                member _.Break() = relay.Break()
+                member _.ResetConnections() = relay.ResetConnections()
                 member _.Relay = relay } }

@@ -64,7 +64,7 @@ let create (world: World) =
 
             { new Link() with
                 member _.Address = $"http://127.0.0.1:{port}"
-                member _.LeadTo target = proxy.Target <- Option.toNullable target
+                member _.ForwardTo target = proxy.Target <- Option.toNullable target
                 member _.Delay oneWay = proxy.Delay oneWay
-                member _.Break() = proxy.Break()
+                member _.ResetConnections() = proxy.Break()
                 member _.Relay = failtest "a simulated link carries no bytes: use `drill`" } }

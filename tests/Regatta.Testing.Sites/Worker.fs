@@ -48,25 +48,25 @@ let private launch () =
     start.Environment["REGATTA_TEST_SEED"] <- string Seed.current
     nonNull (Process.Start start)
 
-let rec private failureOf (running: Process) (log: ResizeArray<string>) =
-    match running.StandardOutput.ReadLine() with
+let rec private failureOf (proc: Process) (log: ResizeArray<string>) =
+    match proc.StandardOutput.ReadLine() with
     | null -> Some "the worker has crashed, or was killed because it hung; a simulated test must never block its thread"
     | line when line = passed -> None
     | line when line.StartsWith(failed, StringComparison.Ordinal) -> Some(Uri.UnescapeDataString(line.Substring failed.Length))
     | line ->
         log.Add line
-        failureOf running log
+        failureOf proc log
 
 /// Runs a test in the worker. After a failure the next test gets a new one.
 let run (name: string) =
     lock tests (fun () ->
-        let running, log = Option.defaultWith launch worker, ResizeArray()
-        worker <- Some running
-        use limit = new CancellationTokenSource(TimeSpan.FromMinutes 4.)
-        use _watchdog = limit.Token.Register(fun () -> running.Kill())
-        running.StandardInput.WriteLine name
+        let proc, log = Option.defaultWith launch worker, ResizeArray()
+        worker <- Some proc
+        use timeout = new CancellationTokenSource(TimeSpan.FromMinutes 4.)
+        use _watchdog = timeout.Token.Register(fun () -> proc.Kill())
+        proc.StandardInput.WriteLine name
 
-        for failure in Option.toList (failureOf running log) do
+        for failure in Option.toList (failureOf proc log) do
             worker <- None
-            running.StandardInput.Close()
+            proc.StandardInput.Close()
             failtest (String.concat "\n" [ $"with REGATTA_TEST_SEED={Seed.current}: {failure}"; "the nodes' log:"; yield! log ]))

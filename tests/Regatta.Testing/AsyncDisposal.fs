@@ -10,19 +10,19 @@ open System.Threading.Tasks
 let private failures = AsyncLocal<ConcurrentQueue<exn> | null>()
 
 /// To be called in DisposeAsync, of what belongs to a test that `run` runs.
-let check (what: unit -> unit) =
+let check (action: unit -> unit) =
     try
-        what ()
+        action ()
     with e ->
         match failures.Value with
         | null -> ExceptionDispatchInfo.Throw e
-        | found -> found.Enqueue e
+        | errors -> errors.Enqueue e
 
 /// The same of what takes its time.
-let checkAsync (what: unit -> Task<unit>) =
+let checkAsync (action: unit -> Task<unit>) =
     task {
         try
-            do! what ()
+            do! action ()
         with e ->
             check (fun () -> ExceptionDispatchInfo.Throw e)
     }
@@ -30,11 +30,11 @@ let checkAsync (what: unit -> Task<unit>) =
 /// The body of a test. Its own failure comes first.
 let run (body: unit -> Task<unit>) =
     task {
-        let found = ConcurrentQueue<exn>()
-        failures.Value <- found
+        let errors = ConcurrentQueue<exn>()
+        failures.Value <- errors
         do! body ()
 
-        match found.TryDequeue() with
+        match errors.TryDequeue() with
         | true, failure -> ExceptionDispatchInfo.Throw failure
         | _ -> ()
     }

@@ -27,7 +27,7 @@ let private failOn (lines: string Set) (problem: string) =
     if not lines.IsEmpty then failtest (String.concat "\n  " [ problem; yield! lines ])
 
 /// Fails if a line of the baseline is missing. For facts that not every run can see: new lines are no failure.
-let keeps name (lines: string seq) =
+let checkNoneRemoved name (lines: string seq) =
     let promised, present = read name, set lines
     Expect.isNonEmpty present $"lines for the baseline {name}"
     failOn (promised - present) $"This change breaks compatibility. These lines of tests/baselines/{name}.txt no longer hold:"
@@ -35,7 +35,7 @@ let keeps name (lines: string seq) =
 
 /// Fails if a line of the baseline is missing, or if a new one has not been accepted.
 let check name (lines: string seq) =
-    keeps name lines
+    checkNoneRemoved name lines
     failOn (set lines - read name) $"tests/baselines/{name}.txt lacks these lines. To add them, run tests/baselines/accept."
 
 /// The content of a golden file. A run that accepts additions creates it if it is missing.
@@ -45,15 +45,15 @@ let golden (path: string) (actual: byte array) =
 
 /// Every value of a JSON document with its path, such as $.kvs[0].key.
 let jsonValues (json: string) =
-    let rec from (path: string) (value: JsonElement) =
+    let rec walk (path: string) (value: JsonElement) =
         [ path, value
           match value.ValueKind with
           | JsonValueKind.Object ->
               for field in value.EnumerateObject() do
-                  yield! from $"{path}.{field.Name}" field.Value
+                  yield! walk $"{path}.{field.Name}" field.Value
           | JsonValueKind.Array ->
               for index, item in Seq.indexed (value.EnumerateArray()) do
-                  yield! from $"{path}[{index}]" item
+                  yield! walk $"{path}[{index}]" item
           | _ -> () ]
 
-    from "$" (JsonElement.Parse json)
+    walk "$" (JsonElement.Parse json)

@@ -20,7 +20,7 @@ type internal RunSettings =
         /// See TestSchedule.matches.
         Filter: string
         /// The most tests that run at a time.
-        Width: int
+        Parallelism: int
         /// A test that has not ended after this time fails, and the others get their turn.
         TimeLimit: TimeSpan
         /// No test starts after one has failed.
@@ -37,12 +37,12 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
         TestNode(Uid = TestNodeUid name, DisplayName = name, Properties = PropertyBag(List.toArray properties))
 
     let selected (filter: ITestExecutionFilter) =
-        let isWanted =
+        let isSelected =
             match filter with
             | :? TestNodeUidListFilter as list -> (list.TestNodeUids |> Seq.map _.Value |> Set.ofSeq).Contains
             | _ -> fun name -> TestSchedule.matches settings.Filter name && not (settings.Journal |> Option.exists _.HasPassed(name))
 
-        Test.toTestCodeList root |> List.filter (TestSchedule.nameOf >> isWanted)
+        Test.toTestCodeList root |> List.filter (TestSchedule.nameOf >> isSelected)
 
     /// Each test has a thread of its own: many of them block, and the nodes in this process need the thread pool.
     let start (test: FlatTest) (token: CancellationToken) =
@@ -76,14 +76,14 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
         task {
             if not (token.IsCancellationRequested || settings.StopsAtFailure && hasFailed.Value) then
                 do! publish (node test [ InProgressTestNodeStateProperty.CachedInstance ])
-                let began, usedBefore = time.GetTimestamp(), ProcessorTime.used ()
+                let startedAt, usedBefore = time.GetTimestamp(), ProcessorTime.used ()
                 let! outcome = outcomeOf test token
-                let took, ended = time.GetElapsedTime began, time.GetUtcNow()
+                let elapsed, endedAt = time.GetElapsedTime startedAt, time.GetUtcNow()
                 if outcome.IsTestFailed then hasFailed.Value <- true
 
                 // Ctrl-C also ends the nodes of a test, so its outcome says nothing.
                 if not token.IsCancellationRequested then
-                    settings.Journal |> Option.iter _.Add(TestSchedule.nameOf test, outcome, took, ProcessorTime.used () - usedBefore)
+                    settings.Journal |> Option.iter _.Add(TestSchedule.nameOf test, outcome, elapsed, ProcessorTime.used () - usedBefore)
 
                 let state: IProperty =
                     match outcome with
@@ -91,7 +91,7 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
                     | TestSkipped reason -> SkippedTestNodeStateProperty reason
                     | TestFailed error -> FailedTestNodeStateProperty(error, error.Message)
 
-                do! publish (node test [ state; TimingProperty(TimingInfo(ended - took, ended, took)) ])
+                do! publish (node test [ state; TimingProperty(TimingInfo(endedAt - elapsed, endedAt, elapsed)) ])
         }
 
     static member Capabilities = NoCapabilities() :> ITestFrameworkCapabilities
@@ -116,7 +116,7 @@ type internal ExpectoFramework(root: Test, settings: RunSettings) =
                     | :? RunTestExecutionRequest as request ->
                         do!
                             TestSchedule.run
-                                settings.Width
+                                settings.Parallelism
                                 (execute publish context.CancellationToken (ref false))
                                 (selected request.Filter)
                     | _ -> ()

@@ -13,7 +13,7 @@ type Ports private (basePort: int, reservation: Stream) =
     // One for each user: nobody else may create files in it.
     static let directory = Path.Combine(Path.GetTempPath(), $"regatta-test-ports-{Environment.UserName}")
 
-    static let bind (port: int) =
+    static let canBind (port: int) =
         let listener = new TcpListener(IPAddress.Loopback, port)
 
         try
@@ -32,7 +32,7 @@ type Ports private (basePort: int, reservation: Stream) =
     static let tryTake port =
         match reserve port with
         | None -> None
-        | Some file when Seq.forall bind [ port .. port + count - 1 ] -> Some(new Ports(port, file))
+        | Some file when Seq.forall canBind [ port .. port + count - 1 ] -> Some(new Ports(port, file))
         | Some file ->
             file.Dispose()
             None

@@ -14,7 +14,7 @@ module Property =
         | [ :? 'a as case ] -> show case
         | other -> sprintf "%A" other
 
-    let private failed show name cases (data: TestData) original shrunk (cause: exn) =
+    let private failureMessage show name cases (data: TestData) original shrunk (cause: exn) =
         String.concat
             Environment.NewLine
             [ $"%s{name}: case {data.NumberOfTests} of {cases} fails, with seed {Seed.current} (repeat: REGATTA_TEST_SEED={Seed.current})"
@@ -36,13 +36,13 @@ module Property =
                 | TestResult.Passed _ -> ()
                 | TestResult.Exhausted data -> failtestf "%s: only %d cases could be drawn, seed %d" name data.NumberOfTests Seed.current
                 | TestResult.Failed(data, original, shrunk, Outcome.Failed cause, _, _, _) ->
-                    failtest (failed show name cases data original shrunk cause)
+                    failtest (failureMessage show name cases data original shrunk cause)
                 | TestResult.Failed(data, original, shrunk, outcome, _, _, _) ->
-                    failtest (failed show name cases data original shrunk (Exception(string outcome))) }
+                    failtest (failureMessage show name cases data original shrunk (Exception(string outcome))) }
 
     /// Runs `body` with `cases` random cases of `gen`. It throws if a case fails (as Expecto's `Expect` does). `show` prints a case. Brief
     /// runs do not shrink. Cases grow from FsCheck's size 1 to size 100 during the run, for generators that use it.
-    let checkShown (show: 'a -> string) name cases (gen: Gen<'a>) (shrink: 'a -> 'a seq) (body: 'a -> unit) =
+    let checkWith (show: 'a -> string) name cases (gen: Gen<'a>) (shrink: 'a -> 'a seq) (body: 'a -> unit) =
         let config =
             Config.Quick
                 .WithName(name)
@@ -53,8 +53,8 @@ module Property =
         let shrink = if Scale.current = Brief then (fun _ -> Seq.empty) else shrink
         Check.One(config, Prop.forAll (Arb.fromGenShrink (gen, shrink)) body)
 
-    /// As checkShown, printing with %A.
-    let check name cases gen shrink body = checkShown (sprintf "%A") name cases gen shrink body
+    /// As checkWith, printing with %A.
+    let check name cases gen shrink body = checkWith (sprintf "%A") name cases gen shrink body
 
     /// An Expecto test that checks a property.
     let test name cases gen shrink body = testCase name (fun () -> check name cases gen shrink body)

@@ -14,7 +14,7 @@ type RawClient(port: int) =
     static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"B
     static let headers, data, reset, settings, goAway, windowUpdate = 1uy, 0uy, 3uy, 4uy, 7uy, 8uy
     static let endStream, endHeaders = 1uy, 4uy
-    static let largestFrame = 16384
+    static let maxFrameBytes = 16384
 
     static let frame (kind: byte) (flags: byte) (stream: int) (payload: byte array) =
         let bytes = Array.zeroCreate (9 + payload.Length)
@@ -39,7 +39,7 @@ type RawClient(port: int) =
               header "te" "trailers" ]
 
     let socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp, NoDelay = true)
-    let mutable next = 1
+    let mutable nextStream = 1
     // Bytes of requests that the server has allowed on this connection, and that were sent.
     let mutable allowed = 65535L
     let mutable sent = 0L
@@ -94,17 +94,17 @@ type RawClient(port: int) =
     /// Begins a call; its number.
     member client.Open(path: string, stop: CancellationToken) =
         task {
-            let call = next
-            next <- next + 2
+            let call = nextStream
+            nextStream <- nextStream + 2
             do! client.Send(frame headers endHeaders call (request path), stop)
             return call
         }
 
     /// Bytes of a call's request, less than a megabyte in all. With `isLast` it is complete. While `ReadAll` runs, no more is sent than
     /// the server allows.
-    member client.Continue(call: int, bytes: byte array, isLast: bool, stop: CancellationToken) : Task =
+    member client.SendData(call: int, bytes: byte array, isLast: bool, stop: CancellationToken) : Task =
         task {
-            for part in Array.chunkBySize largestFrame bytes do
+            for part in Array.chunkBySize maxFrameBytes bytes do
                 sent <- sent + int64 part.Length
 
                 while isReading && sent > allowed do
@@ -119,22 +119,22 @@ type RawClient(port: int) =
     member client.Call(path: string, message: byte array, stop: CancellationToken) : Task =
         task {
             let! call = client.Open(path, stop)
-            do! client.Continue(call, RawClient.Message message, true, stop)
+            do! client.SendData(call, RawClient.Message message, true, stop)
         }
 
     member client.Reset(call: int, stop: CancellationToken) = client.Send(frame reset 0uy call (Array.zeroCreate 4), stop)
 
     /// Lets the server send so many more bytes of a call, or, with 0, of all calls.
-    member client.Allow(call: int, bytes: int, stop: CancellationToken) =
+    member client.SendWindowUpdate(call: int, bytes: int, stop: CancellationToken) =
         let count = Array.zeroCreate 4
         BinaryPrimitives.WriteInt32BigEndian(count.AsSpan(), bytes)
         client.Send(frame windowUpdate 0uy call count, stop)
 
-    /// Reads up to `most` available bytes; 0 when the server has closed the connection.
-    member _.Read(most: int, stop: CancellationToken) =
+    /// Reads up to `maxBytes` available bytes; 0 when the server has closed the connection.
+    member _.Read(maxBytes: int, stop: CancellationToken) =
         task {
             try
-                return! socket.ReceiveAsync(Memory(Array.zeroCreate<byte> most), stop)
+                return! socket.ReceiveAsync(Memory(Array.zeroCreate<byte> maxBytes), stop)
             with :? SocketException ->
                 return 0
         }

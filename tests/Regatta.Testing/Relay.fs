@@ -13,68 +13,68 @@ type Relay() =
     let listener = new TcpListener(IPAddress.Loopback, 0)
     let stop = new CancellationTokenSource()
     let gate = obj ()
-    let open' = HashSet<TcpClient>()
+    let connections = HashSet<TcpClient>()
     // Read and changed under the gate: a connection is among the open ones, or its way is closed.
     let mutable target: int option = None
     let mutable cutAfter: (unit -> int) option = None
     let mutable maxFrameBytes: int option = None
-    let mutable carried = 0L
+    let mutable downstreamBytes = 0L
     let mutable latency = TimeSpan.Zero
 
     let close (client: TcpClient) =
-        lock gate (fun () -> open'.Remove client |> ignore)
+        lock gate (fun () -> connections.Remove client |> ignore)
         client.Dispose()
 
     /// Writes the bytes when the latency has passed and the write before is done. Reading goes on meanwhile, so the latency does not add up.
-    let writeLate (into: TcpClient) (bytes: byte array) (before: Task) : Task =
+    let writeDelayed (sink: TcpClient) (bytes: byte array) (before: Task) : Task =
         let arrives = Task.Delay(latency, TimeProvider.System, stop.Token)
 
         task {
             do! arrives
             do! before
-            do! into.GetStream().WriteAsync(ReadOnlyMemory bytes, stop.Token)
+            do! sink.GetStream().WriteAsync(ReadOnlyMemory bytes, stop.Token)
         }
 
     /// Reads an HTTP/2 frame, and shortens it to the limit. Returns its size, and whether it is whole.
-    let readFrame (from: TcpClient) (buffer: byte array) (limit: int) =
+    let readFrame (source: TcpClient) (buffer: byte array) (limit: int) =
         task {
-            do! from.GetStream().ReadExactlyAsync(Memory(buffer, 0, 9), stop.Token)
+            do! source.GetStream().ReadExactlyAsync(Memory(buffer, 0, 9), stop.Token)
             let length = int buffer[1] * 256 + int buffer[2]
             let kept = min length limit
-            do! from.GetStream().ReadExactlyAsync(Memory(buffer, 9, kept), stop.Token)
+            do! source.GetStream().ReadExactlyAsync(Memory(buffer, 9, kept), stop.Token)
             buffer[1] <- byte (kept / 256)
             buffer[2] <- byte kept
             return 9 + kept, kept = length
         }
 
     /// One direction, until it ends, or the bytes that it may carry are used up.
-    let copy (from: TcpClient) (into: TcpClient) (allowance: int) (frameLimit: int option) (count: int -> unit) =
+    let copy (source: TcpClient) (sink: TcpClient) (maxBytes: int) (frameLimit: int option) (count: int -> unit) =
         task {
             let buffer = Array.zeroCreate 65_536
-            let mutable left = allowance
-            let mutable going = true
+            let mutable remaining = maxBytes
+            let mutable running = true
             let mutable written = Task.CompletedTask
 
             try
-                while going do
+                while running do
                     let! read, isWhole =
                         match frameLimit with
-                        | Some limit -> readFrame from buffer limit
+                        | Some limit -> readFrame source buffer limit
                         | None ->
                             task {
-                                let! read = from.GetStream().ReadAsync(Memory buffer, stop.Token)
+                                let! read = source.GetStream().ReadAsync(Memory buffer, stop.Token)
                                 return read, true
                             }
 
-                    let length = min read left
-                    left <- left - length
-                    going <- length > 0 && left > 0 && isWhole
+                    let length = min read remaining
+                    remaining <- remaining - length
+                    running <- length > 0 && remaining > 0 && isWhole
 
                     if latency = TimeSpan.Zero then
                         do! written
-                        do! into.GetStream().WriteAsync(ReadOnlyMemory(buffer, 0, length), stop.Token)
+                        do! sink.GetStream().WriteAsync(ReadOnlyMemory(buffer, 0, length), stop.Token)
                     else
-                        written <- writeLate into (Array.sub buffer 0 length) written
+                        written <- writeDelayed sink (Array.sub buffer 0 length) written
 
                     count length
 
@@ -84,35 +84,36 @@ type Relay() =
             | :? InvalidOperationException
             | :? OperationCanceledException -> ()
 
-            close from
-            close into
+            close source
+            close sink
         }
 
     let serve (client: TcpClient) =
         task {
-            let onwards = new TcpClient(NoDelay = true)
+            let upstream = new TcpClient(NoDelay = true)
             client.NoDelay <- true
 
-            let way =
+            let targetPort =
                 lock gate (fun () ->
                     if target.IsSome then
-                        open'.Add client |> ignore
-                        open'.Add onwards |> ignore
+                        connections.Add client |> ignore
+                        connections.Add upstream |> ignore
 
                     target)
 
-            match way with
+            match targetPort with
             | None ->
                 client.Dispose()
-                onwards.Dispose()
+                upstream.Dispose()
             | Some port ->
                 try
-                    do! onwards.ConnectAsync(IPAddress.Loopback, port, stop.Token)
-                    let allowance = cutAfter |> Option.map (fun draw -> draw ()) |> Option.defaultValue Int32.MaxValue
-                    let back (length: int) = Interlocked.Add(&carried, int64 length) |> ignore
+                    do! upstream.ConnectAsync(IPAddress.Loopback, port, stop.Token)
+                    let maxBytes = cutAfter |> Option.map (fun nextLimit -> nextLimit ()) |> Option.defaultValue Int32.MaxValue
+                    let countBytes (length: int) = Interlocked.Add(&downstreamBytes, int64 length) |> ignore
 
                     let! _ =
-                        Task.WhenAll [| copy client onwards Int32.MaxValue None ignore; copy onwards client allowance maxFrameBytes back |]
+                        Task.WhenAll
+                            [| copy client upstream Int32.MaxValue None ignore; copy upstream client maxBytes maxFrameBytes countBytes |]
 
                     ()
                 with
@@ -120,10 +121,10 @@ type Relay() =
                 | :? ObjectDisposedException
                 | :? OperationCanceledException ->
                     close client
-                    close onwards
+                    close upstream
         }
 
-    let accepting =
+    let acceptLoop =
         listener.Start()
 
         task {
@@ -141,35 +142,34 @@ type Relay() =
     member _.Address = $"http://127.0.0.1:{(listener.LocalEndpoint :?> IPEndPoint).Port}"
 
     /// Connections that are there stay.
-    member _.LeadTo(port: int option) = lock gate (fun () -> target <- port)
+    member _.ForwardTo(port: int option) = lock gate (fun () -> target <- port)
 
     /// The delay in each direction from now on; a round trip takes twice as long.
     member _.Delay(oneWay: TimeSpan) = latency <- oneWay
 
     /// Cuts each new connection after this number of bytes towards the client.
-    member _.CutAfter(draw: (unit -> int) option) = cutAfter <- draw
+    member _.CutAfter(nextLimit: (unit -> int) option) = cutAfter <- nextLimit
 
     /// Cuts each new connection in the first HTTP/2 frame towards the client that is longer than this. Does not work with TLS.
     member _.CutFramesAbove(bytes: int option) = maxFrameBytes <- bytes
 
     /// Cuts each connection after a random number of bytes below the limit. Connections run on separate threads, so each has its own random
     /// generator.
-    member relay.CutAtRandom(draw: Random, limit: int) =
-        let own = Random(draw.Next())
-        relay.CutAfter(Some(fun () -> lock own (fun () -> own.Next(1, limit))))
+    member relay.CutAtRandom(seeds: Random, limit: int) =
+        let rng = Random(seeds.Next())
+        relay.CutAfter(Some(fun () -> lock rng (fun () -> rng.Next(1, limit))))
 
     /// Bytes that came back so far, over all connections.
-    member _.Carried = Interlocked.Read &carried
+    member _.DownstreamBytes = Interlocked.Read &downstreamBytes
 
-    /// Breaks all connections.
-    member _.Break() =
-        for client in lock gate (fun () -> List.ofSeq open') do
+    member _.ResetConnections() =
+        for client in lock gate (fun () -> List.ofSeq connections) do
             close client
 
-    /// Refuses connections until LeadTo is called.
+    /// Refuses connections until ForwardTo is called.
     member relay.Close() =
-        relay.LeadTo None
-        relay.Break()
+        relay.ForwardTo None
+        relay.ResetConnections()
 
     interface IAsyncDisposable with
         member relay.DisposeAsync() =
@@ -177,8 +177,8 @@ type Relay() =
                 task {
                     do! stop.CancelAsync()
                     listener.Stop()
-                    relay.Break()
-                    do! accepting
+                    relay.ResetConnections()
+                    do! acceptLoop
                     stop.Dispose()
                 }
             )

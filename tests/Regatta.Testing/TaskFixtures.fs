@@ -7,19 +7,19 @@ open System.Threading
 open System.Threading.Tasks
 
 /// Time limit for everything that should happen at once.
-let patience = TimeSpan.FromSeconds 60.
+let testTimeout = TimeSpan.FromSeconds 60.
 
-let soon (work: Task) = work.WaitAsync patience
+let await (work: Task) = work.WaitAsync testTimeout
 
-let soonResult (work: Task<'a>) = work.WaitAsync patience
+let awaitResult (work: Task<'a>) = work.WaitAsync testTimeout
 
 /// Waits for the end of the work, whatever the end is.
-let ended (work: Task) = work.ContinueWith((fun (_: Task) -> ()), TaskScheduler.Default).WaitAsync patience
+let awaitCompletion (work: Task) = work.ContinueWith((fun (_: Task) -> ()), TaskScheduler.Default).WaitAsync testTimeout
 
 /// What the work failed with.
 let failure (work: Task) =
     task {
-        do! ended work
+        do! awaitCompletion work
 
         return
             match Option.ofObj work.Exception with
@@ -51,14 +51,14 @@ type TemporaryDirectory() =
 /// Its timers fire when a test requests it, also after their disposal, as can happen with real timers.
 type LateTimers() =
     inherit TimeProvider()
-    let rings = ResizeArray<unit -> unit>()
+    let callbacks = ResizeArray<unit -> unit>()
 
-    member _.RingAll() =
-        for ring in rings do
-            ring ()
+    member _.FireAll() =
+        for fire in callbacks do
+            fire ()
 
     override _.CreateTimer(callback, state, _, _) =
-        rings.Add(fun () -> callback.Invoke state)
+        callbacks.Add(fun () -> callback.Invoke state)
 
         { new ITimer with
             member _.Change(_, _) = true

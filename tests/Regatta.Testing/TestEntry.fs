@@ -13,7 +13,7 @@ let private settings () =
 
     // `dotnet test` runs one project for each processor, so the width need not grow with the machine. Long tests measure, and fill
     // the machine alone. Stryker must know which test reached a line.
-    let width =
+    let parallelism =
         match Scale.current with
         | Quick
         | Medium -> 3
@@ -21,7 +21,7 @@ let private settings () =
         | Long -> 1
 
     { Filter = defaultArg (Variable.read "REGATTA_TEST_FILTER") ""
-      Width = Variable.read "REGATTA_TEST_PARALLEL" |> Option.map (int >> max 1) |> Option.defaultValue width
+      Parallelism = Variable.read "REGATTA_TEST_PARALLEL" |> Option.map (int >> max 1) |> Option.defaultValue parallelism
       TimeLimit = TimeSpan.FromMinutes(float (Scale.pick 10 300))
       StopsAtFailure = (Scale.current = Brief)
       Journal = Variable.read "REGATTA_TEST_JOURNAL" |> Option.map journalIn }

@@ -17,10 +17,10 @@ let matches (filter: string) (name: string) =
     (Array.isEmpty included || Array.exists contains included)
     && not (excluded |> Array.exists (fun text -> contains (text.Substring 1)))
 
-/// Runs up to `width` tests at a time. The tests of one `testSequencedGroup` run one after the other, beside other tests.
+/// Runs up to `parallelism` tests at a time. The tests of one `testSequencedGroup` run one after the other, beside other tests.
 /// Tests marked `testSequenced` run last, each alone in the process.
-let run (width: int) (execute: FlatTest -> Task) (tests: FlatTest list) : Task =
-    let alone, others = tests |> List.partition (fun test -> test.sequenced = Synchronous)
+let run (parallelism: int) (execute: FlatTest -> Task) (tests: FlatTest list) : Task =
+    let exclusive, others = tests |> List.partition (fun test -> test.sequenced = Synchronous)
 
     let groups, singles =
         others
@@ -30,7 +30,7 @@ let run (width: int) (execute: FlatTest -> Task) (tests: FlatTest list) : Task =
             | _ -> false)
 
     // Groups start first: they take longest.
-    let waiting = ConcurrentQueue((groups |> List.groupBy _.sequenced |> List.map snd) @ List.map List.singleton singles)
+    let queue = ConcurrentQueue((groups |> List.groupBy _.sequenced |> List.map snd) @ List.map List.singleton singles)
 
     let inOrder (tests: FlatTest list) =
         task {
@@ -43,12 +43,12 @@ let run (width: int) (execute: FlatTest -> Task) (tests: FlatTest list) : Task =
             let mutable isDone = false
 
             while not isDone do
-                match waiting.TryDequeue() with
+                match queue.TryDequeue() with
                 | true, next -> do! inOrder next
                 | _ -> isDone <- true
         }
 
     task {
-        let! _ = Task.WhenAll(List.init width (fun _ -> work ()))
-        do! inOrder alone
+        let! _ = Task.WhenAll(List.init parallelism (fun _ -> work ()))
+        do! inOrder exclusive
     }

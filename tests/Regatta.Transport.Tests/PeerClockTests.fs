@@ -14,15 +14,15 @@ open Regatta.Transport.Tests.PeerFixtures
 let private second = TimeSpan.FromSeconds 1.
 
 /// Also reports the durations of its timers.
-type private Clock() =
+type private RecordingClock() =
     inherit FakeTimeProvider()
     let waits = new BlockingCollection<TimeSpan>()
 
     /// The next wait that is no deadline.
-    member _.Wait() =
+    member _.NextDelay() =
         let mutable span = TimeSpan.Zero
 
-        if waits.TryTake(&span, patience) then span else failtest "nobody waits"
+        if waits.TryTake(&span, testTimeout) then span else failtest "nobody waits"
 
     override _.CreateTimer(callback, state, due, period) =
         let timer = base.CreateTimer(callback, state, due, period)
@@ -32,20 +32,20 @@ type private Clock() =
         timer
 
 /// Node 2, with the test as node 1.
-let private beside (time: FakeTimeProvider) (body: PeerNetwork -> RawPeer -> Journal -> Task<unit>) =
+let private withRawPeer (time: FakeTimeProvider) (body: PeerNetwork -> RawPeer -> WarningLog -> Task<unit>) =
     task {
-        use site = new Site({ usual [ 1L; 2L ] with Time = time })
-        use journal = new Journal()
-        let! two = site.Start(2L, echo, journal)
-        use stranger = new RawPeer(two.ListensAt)
-        do! stranger.Enter(1L, 2L)
-        do! connected two 1L
-        do! body two stranger journal
+        use site = new Site({ defaultConfig [ 1L; 2L ] with Time = time })
+        use warnings = new WarningLog()
+        let! node2 = site.Start(2L, echo, warnings)
+        use rawPeer = new RawPeer(node2.LocalEndPoint)
+        do! rawPeer.Handshake(1L, 2L)
+        do! connected node2 1L
+        do! body node2 rawPeer warnings
     }
 
-let private isPing (stranger: RawPeer) =
+let private isPing (rawPeer: RawPeer) =
     task {
-        let! kind, _, _, _ = stranger.Receive()
+        let! kind, _, _, _ = rawPeer.Receive()
         Expect.equal kind FrameKind.Ping "asked whether it is there"
     }
 
@@ -56,85 +56,85 @@ let tests =
           <| fun () ->
               let time = FakeTimeProvider()
 
-              beside time (fun two stranger journal ->
+              withRawPeer time (fun node2 rawPeer warnings ->
                   task {
-                      let lost = call two 1L 1L [| 1uy |]
-                      let! kind, _, _, _ = stranger.Receive()
+                      let lost = call node2 1L 1L [| 1uy |]
+                      let! kind, _, _, _ = rawPeer.Receive()
                       Expect.equal kind FrameKind.Request "the call goes out"
 
                       for _ in 1..4 do
                           time.Advance second
-                          do! isPing stranger
+                          do! isPing rawPeer
 
-                      Expect.isTrue two[1L].IsConnected "not yet"
+                      Expect.isTrue node2[1L].IsConnected "not yet"
                       time.Advance second
-                      do! disconnected two 1L
+                      do! disconnected node2 1L
                       let! wasSent = isSent lost
                       Expect.isTrue wasSent "its fate is unknown"
-                      do! stranger.Ended()
-                      do! journal.Has "no message for 5 s"
+                      do! rawPeer.WaitForClose()
+                      do! warnings.WaitFor "no message for 5 s"
                   })
 
           taskCase "a peer that answers stays connected, and its own ping is answered"
           <| fun () ->
               let time = FakeTimeProvider()
 
-              beside time (fun two stranger _ ->
+              withRawPeer time (fun node2 rawPeer _ ->
                   task {
                       for _ in 1..12 do
                           time.Advance second
-                          do! isPing stranger
-                          do! stranger.Send(frame FrameKind.Pong 0L 0u [||])
-                          do! stranger.Send(frame FrameKind.Ping 0L 0u [||])
-                          let! kind, _, _, _ = stranger.Receive()
+                          do! isPing rawPeer
+                          do! rawPeer.Send(frame FrameKind.Pong 0L 0u [||])
+                          do! rawPeer.Send(frame FrameKind.Ping 0L 0u [||])
+                          let! kind, _, _, _ = rawPeer.Receive()
                           Expect.equal kind FrameKind.Pong "it is there too"
 
-                      Expect.isTrue two[1L].IsConnected "after twelve seconds"
+                      Expect.isTrue node2[1L].IsConnected "after twelve seconds"
                   })
 
           taskCase "a connection without a complete handshake in time is closed"
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  use site = new Site({ usual [ 1L; 2L ] with Time = time })
-                  use journal = new Journal()
-                  let! two = site.Start(2L, echo, journal)
-                  use stranger = new RawPeer(two.ListensAt)
-                  let ended = stranger.Ended()
+                  use site = new Site({ defaultConfig [ 1L; 2L ] with Time = time })
+                  use warnings = new WarningLog()
+                  let! node2 = site.Start(2L, echo, warnings)
+                  use rawPeer = new RawPeer(node2.LocalEndPoint)
+                  let ended = rawPeer.WaitForClose()
 
                   while not ended.IsCompleted do
                       time.Advance(TimeSpan.FromSeconds 5.)
                       do! Task.Yield()
 
                   do! ended
-                  do! journal.Has "did not answer within 5 s"
+                  do! warnings.WaitFor "did not answer within 5 s"
               }
 
           taskCase "a node that cannot be reached is dialled again after 50 ms to 1 s, and the reason is logged once"
           <| fun () ->
               task {
-                  let time = Clock()
-                  use site = new Site({ usual [ 1L; 2L ] with Time = time })
-                  use journal = new Journal()
+                  let time = RecordingClock()
+                  use site = new Site({ defaultConfig [ 1L; 2L ] with Time = time })
+                  use warnings = new WarningLog()
                   // No process listens there: the system chose the port for a socket that was closed again.
                   let free = new Sockets.TcpListener(IPAddress.Loopback, 0)
                   free.Start()
                   site.Addresses[2L] <- free.LocalEndpoint
                   free.Dispose()
-                  let! one = site.Start(1L, echo, journal)
+                  let! node1 = site.Start(1L, echo, warnings)
                   let mutable ceiling = 100.
 
                   for _ in 1..12 do
-                      let wait = time.Wait()
+                      let wait = time.NextDelay()
                       Expect.isGreaterThanOrEqual wait.TotalMilliseconds 50. "not at once"
                       Expect.isLessThanOrEqual wait.TotalMilliseconds ceiling "twice as long at most as the time before"
                       ceiling <- min 1000. (2. * ceiling)
                       time.Advance wait
 
-                  Expect.equal (journal.About "cannot be reached").Length 1 "one warning"
-                  let wait = time.Wait()
-                  let! two = site.Start(2L, echo)
+                  Expect.equal (warnings.Matching "cannot be reached").Length 1 "one warning"
+                  let wait = time.NextDelay()
+                  let! node2 = site.Start(2L, echo)
                   time.Advance wait
-                  do! connected one 2L
-                  do! connected two 1L
+                  do! connected node1 2L
+                  do! connected node2 1L
               } ]

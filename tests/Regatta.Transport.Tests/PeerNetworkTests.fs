@@ -10,11 +10,11 @@ open Regatta.Testing.TaskFixtures
 open Regatta.Transport.Tests.PeerFixtures
 
 /// A handler that blocks every request until it is released or its connection ends, and records their order.
-type private Held() =
+type private BlockingHandler() =
     let started = new BlockingCollection<int>()
-    let go = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+    let released = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
     let cancelled = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
-    member _.Go() = go.SetResult()
+    member _.Release() = released.SetResult()
     /// Completes when a handler was cancelled.
     member _.Cancelled = cancelled.Task
 
@@ -24,7 +24,7 @@ type private Held() =
                 started.Add(BitConverter.ToInt32 request)
 
                 try
-                    do! go.Task.WaitAsync token
+                    do! released.Task.WaitAsync token
                 with :? OperationCanceledException ->
                     cancelled.TrySetResult() |> ignore
 
@@ -33,7 +33,7 @@ type private Held() =
 
     member _.Next() =
         let mutable number = 0
-        if started.TryTake(&number, patience) then number else failtest "no request came"
+        if started.TryTake(&number, testTimeout) then number else failtest "no request came"
 
 let private number (value: int) = BitConverter.GetBytes value
 
@@ -48,14 +48,14 @@ let tests =
                   let reply (node: byte) =
                       handler (fun group method request _ -> Task.FromResult(Array.append [| node; byte group; byte method |] request))
 
-                  let! three = site.Start(3L, reply 3uy)
-                  let! two = site.Start(2L, reply 2uy)
-                  let! one = site.Start(1L, reply 1uy)
+                  let! node3 = site.Start(3L, reply 3uy)
+                  let! node2 = site.Start(2L, reply 2uy)
+                  let! node1 = site.Start(1L, reply 1uy)
 
-                  for here, there in [ one, 2L; one, 3L; two, 1L; two, 3L; three, 1L; three, 2L ] do
-                      do! connected here there
-                      let! answer = here[there].CallAsync(7L, PeerMethod.Propose, ReadOnlyMemory [| 42uy |], CancellationToken.None)
-                      Expect.equal (answer.ToArray()) [| byte there; 7uy; byte PeerMethod.Propose; 42uy |] "the other node's answer"
+                  for caller, target in [ node1, 2L; node1, 3L; node2, 1L; node2, 3L; node3, 1L; node3, 2L ] do
+                      do! connected caller target
+                      let! answer = caller[target].CallAsync(7L, PeerMethod.Propose, ReadOnlyMemory [| 42uy |], CancellationToken.None)
+                      Expect.equal (answer.ToArray()) [| byte target; 7uy; byte PeerMethod.Propose; 42uy |] "the other node's answer"
               }
 
           taskCase "messages without a reply arrive in order, whatever their size, and are dropped without a connection"
@@ -64,7 +64,7 @@ let tests =
                   use site = new Site([ 1L; 2L ])
                   use received = new BlockingCollection<byte array>()
 
-                  let takes =
+                  let receiver =
                       { new IPeerHandler with
                           member _.HandleAsync(_, _, _, request, _) = ValueTask<ReadOnlyMemory<byte>> request
 
@@ -72,19 +72,19 @@ let tests =
                               Expect.equal (from, method) (1L, PeerMethod.Frame) "from node 1"
                               received.Add(message.ToArray()) }
 
-                  let! one, _ = pairOf site echo takes
+                  let! node1, _ = connectedPair site echo receiver
                   let sizes = [ 1; 200_000; 0; 3_000_000; 5 ]
 
                   for size in sizes do
-                      (one[2L] :> IPeer).Post(PeerMethod.Frame, ReadOnlyMemory(Array.create size (byte size)))
+                      (node1[2L] :> IPeer).Post(PeerMethod.Frame, ReadOnlyMemory(Array.create size (byte size)))
 
                   for size in sizes do
                       let mutable message: byte array = [||]
-                      Expect.isTrue (received.TryTake(&message, patience)) "it arrives"
+                      Expect.isTrue (received.TryTake(&message, testTimeout)) "it arrives"
                       Expect.equal message (Array.create size (byte size)) $"{size} bytes"
 
                   do! site.Stop 2L
-                  (one[2L] :> IPeer).Post(PeerMethod.Frame, ReadOnlyMemory [| 1uy |])
+                  (node1[2L] :> IPeer).Post(PeerMethod.Frame, ReadOnlyMemory [| 1uy |])
                   Expect.equal received.Count 0 "nothing else"
               }
 
@@ -92,19 +92,19 @@ let tests =
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let! one, two = pairOf site echo echo
+                  let! node1, node2 = connectedPair site echo echo
                   let large seed = Array.init (5_000_000 + seed) (fun position -> byte (position * 31 + seed))
 
                   let calls =
                       [ for seed in 0..3 do
                             let request = large seed
-                            request, call one 2L (int64 seed % 2L) request
-                            request, call two 1L (int64 seed % 2L) request
-                            number seed, call one 2L 9L (number seed)
-                            [||], call two 1L 9L [||] ]
+                            request, call node1 2L (int64 seed % 2L) request
+                            request, call node2 1L (int64 seed % 2L) request
+                            number seed, call node1 2L 9L (number seed)
+                            [||], call node2 1L 9L [||] ]
 
                   for request, reply in calls do
-                      let! reply = soonResult reply
+                      let! reply = awaitResult reply
                       Expect.isTrue (reply.AsSpan().SequenceEqual(ReadOnlySpan request)) "the reply is what was sent"
               }
 
@@ -112,15 +112,15 @@ let tests =
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let held = Held()
-                  let! one, _ = pairOf site echo held.Handler
-                  let calls = [ for value in 1..2000 -> call one 2L 5L (number value) ]
+                  let held = BlockingHandler()
+                  let! node1, _ = connectedPair site echo held.Handler
+                  let calls = [ for value in 1..2000 -> call node1 2L 5L (number value) ]
 
                   for value in 1..2000 do
                       Expect.equal (held.Next()) value "the next in order, though none before it has ended"
 
-                  held.Go()
-                  let! _ = soonResult (Task.WhenAll calls)
+                  held.Release()
+                  let! _ = awaitResult (Task.WhenAll calls)
                   ()
               }
 
@@ -137,19 +137,19 @@ let tests =
                           started.Enqueue(BitConverter.ToInt32 request)
                           if BitConverter.ToInt32 request = 1 then first.SetResult()
                           // On the caller's thread, as the work before the first await is.
-                          if BitConverter.ToInt32 request = 1 then gate.Wait patience |> ignore
+                          if BitConverter.ToInt32 request = 1 then gate.Wait testTimeout |> ignore
                           Task.FromResult request)
 
-                  let! one, _ = pairOf site echo slow
-                  let calls = [ for value in 1..50 -> call one 2L 5L (number value) ]
-                  do! soon first.Task
+                  let! node1, _ = connectedPair site echo slow
+                  let calls = [ for value in 1..50 -> call node1 2L 5L (number value) ]
+                  do! await first.Task
                   // Sent after the others, so that they are there when this is answered.
-                  let! _ = soonResult (call one 2L 6L (number 100))
-                  let others = [ for value in 101..150 -> call one 2L 6L (number value) ]
-                  let! _ = soonResult (Task.WhenAll others)
+                  let! _ = awaitResult (call node1 2L 6L (number 100))
+                  let others = [ for value in 101..150 -> call node1 2L 6L (number value) ]
+                  let! _ = awaitResult (Task.WhenAll others)
                   Expect.equal (started |> Seq.filter (fun value -> value < 100) |> List.ofSeq) [ 1 ] "the first only"
                   gate.Set()
-                  let! _ = soonResult (Task.WhenAll calls)
+                  let! _ = awaitResult (Task.WhenAll calls)
                   Expect.equal (started |> Seq.filter (fun value -> value < 100) |> List.ofSeq) [ 1..50 ] "then the others, in order"
               }
 
@@ -157,17 +157,17 @@ let tests =
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let held = Held()
-                  let! one, _ = pairOf site echo held.Handler
+                  let held = BlockingHandler()
+                  let! node1, _ = connectedPair site echo held.Handler
                   use source = new CancellationTokenSource()
-                  let cancelled = callWith one 2L 5L (number 1) source.Token
-                  let other = call one 2L 5L (number 2)
+                  let cancelled = callWith node1 2L 5L (number 1) source.Token
+                  let other = call node1 2L 5L (number 2)
                   Expect.equal (held.Next(), held.Next()) (1, 2) "both are being served"
                   source.Cancel()
                   let! cause = failure cancelled
                   Expect.isTrue (cause :? OperationCanceledException) "cancelled"
-                  held.Go()
-                  let! reply = soonResult other
+                  held.Release()
+                  let! reply = awaitResult other
                   Expect.equal reply (number 2) "its own reply"
                   Expect.isFalse held.Cancelled.IsCompleted "the callee was not told"
               }
@@ -180,97 +180,101 @@ let tests =
                   let failing =
                       handler (fun _ _ request _ -> if request.Length = 0 then failwith "No such group." else Task.FromResult request)
 
-                  let! one, _ = pairOf site echo failing
-                  let! cause = failure (call one 2L 1L [||])
+                  let! node1, _ = connectedPair site echo failing
+                  let! cause = failure (call node1 2L 1L [||])
                   Expect.isTrue (cause :? PeerCallException) "the other node refused"
                   Expect.equal cause.Message "No such group." "in its own words"
-                  let! reply = soonResult (call one 2L 1L [| 1uy |])
+                  let! reply = awaitResult (call node1 2L 1L [| 1uy |])
                   Expect.equal reply [| 1uy |] "the connection stands"
               }
 
           taskCase "a reply that is too large fails its call only"
           <| fun () ->
               task {
-                  use site = new Site({ usual [ 1L; 2L ] with MessageBytes = 1000 })
-                  let! one, _ = pairOf site echo (handler (fun _ _ request _ -> Task.FromResult(Array.zeroCreate (int request[0] * 10))))
-                  let! cause = failure (call one 2L 1L [| 101uy |])
+                  use site = new Site({ defaultConfig [ 1L; 2L ] with MessageBytes = 1000 })
+
+                  let! node1, _ =
+                      connectedPair site echo (handler (fun _ _ request _ -> Task.FromResult(Array.zeroCreate (int request[0] * 10))))
+
+                  let! cause = failure (call node1 2L 1L [| 101uy |])
                   Expect.stringContains cause.Message "1010 bytes" "what is wrong"
-                  let! reply = soonResult (call one 2L 1L [| 100uy |])
+                  let! reply = awaitResult (call node1 2L 1L [| 100uy |])
                   Expect.equal reply.Length 1000 "as much as is allowed"
 
                   Expect.throwsT<ArgumentOutOfRangeException>
                       (fun () ->
-                          one[2L].CallAsync(1L, PeerMethod.Append, ReadOnlyMemory(Array.zeroCreate 1001), CancellationToken.None) |> ignore)
+                          node1[2L].CallAsync(1L, PeerMethod.Append, ReadOnlyMemory(Array.zeroCreate 1001), CancellationToken.None)
+                          |> ignore)
                       "the caller's own mistake"
               }
 
           taskCase "a broken connection fails its calls, with an unknown outcome if they were sent, and cancels its handlers"
           <| fun () ->
               task {
-                  use site = new Site({ usual [ 1L; 2L ] with GroupBytes = 1000 })
-                  let held = Held()
-                  let! one, _ = pairOf site echo held.Handler
-                  let sent = call one 2L 5L (number 1)
+                  use site = new Site({ defaultConfig [ 1L; 2L ] with GroupBytes = 1000 })
+                  let held = BlockingHandler()
+                  let! node1, _ = connectedPair site echo held.Handler
+                  let sent = call node1 2L 5L (number 1)
                   Expect.equal (held.Next()) 1 "it has arrived"
                   // Does not fit beside the first: it is not sent before that is answered.
-                  let waiting = call one 2L 5L (Array.zeroCreate 900)
+                  let waiting = call node1 2L 5L (Array.zeroCreate 900)
                   do! site.Stop 2L
                   let! wasSent = isSent sent
                   Expect.isTrue wasSent "the other node has got it"
                   let! wasSent = isSent waiting
                   Expect.isFalse wasSent "it never left"
-                  do! soon held.Cancelled
+                  do! await held.Cancelled
               }
 
           taskCase "without a connection a call fails at once as not sent"
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let! one = site.Start(1L, echo)
-                  let! wasSent = isSent (call one 2L 5L (number 1))
+                  let! node1 = site.Start(1L, echo)
+                  let! wasSent = isSent (call node1 2L 5L (number 1))
                   Expect.isFalse wasSent "there was nothing to send it on"
-                  Expect.isFalse one[2L].IsConnected "no connection"
+                  Expect.isFalse node1[2L].IsConnected "no connection"
               }
 
           taskCase "a restarted node is connected again, whichever side dials"
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let! one, two = pairOf site echo echo
+                  let! node1, node2 = connectedPair site echo echo
                   do! site.Stop 2L
-                  do! disconnected one 2L
+                  do! disconnected node1 2L
                   let! two' = site.Start(2L, echo)
-                  do! connected one 2L
-                  let! _ = soonResult (call one 2L 5L (number 1))
+                  do! connected node1 2L
+                  let! _ = awaitResult (call node1 2L 5L (number 1))
                   do! site.Stop 1L
                   do! disconnected two' 1L
-                  let! one' = site.Start(1L, echo)
+                  let! restarted1 = site.Start(1L, echo)
                   do! connected two' 1L
-                  let! _ = soonResult (call two' 1L 5L (number 1))
-                  Expect.isFalse two[1L].IsConnected "a closed network has no connections"
-                  Expect.isTrue one'[2L].IsConnected "the new one has"
+                  let! _ = awaitResult (call two' 1L 5L (number 1))
+                  Expect.isFalse node2[1L].IsConnected "a closed network has no connections"
+                  Expect.isTrue restarted1[2L].IsConnected "the new one has"
               }
 
           taskCase "of two connections to the same node the newer one is used"
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let! two = site.Start(2L, echo)
-                  use older = new RawPeer(two.ListensAt)
-                  do! older.Enter(1L, 2L)
-                  do! connected two 1L
-                  let lost = call two 1L 5L (number 1)
+                  let! node2 = site.Start(2L, echo)
+                  use older = new RawPeer(node2.LocalEndPoint)
+                  do! older.Handshake(1L, 2L)
+                  do! connected node2 1L
+                  let lost = call node2 1L 5L (number 1)
                   let! kind, group, _, body = older.Receive()
                   Expect.equal (kind, group, body) (FrameKind.Request, 5L, number 1) "the call goes over the first connection"
-                  use newer = new RawPeer(two.ListensAt)
-                  do! newer.Enter(1L, 2L)
-                  do! soon (older.Ended())
+                  use newer = new RawPeer(node2.LocalEndPoint)
+                  do! newer.Handshake(1L, 2L)
+                  do! await (older.WaitForClose())
                   let! wasSent = isSent lost
                   Expect.isTrue wasSent "its fate is unknown"
-                  let answered = call two 1L 5L (number 2)
+                  let answered = call node2 1L 5L (number 2)
                   let! _, _, id, _ = newer.Receive()
                   do! newer.Send(frame FrameKind.Reply 5L id [| 7uy |])
-                  let! reply = soonResult answered
+                  let! reply = awaitResult answered
                   Expect.equal reply [| 7uy |] "over the newer connection"
               }
 
@@ -278,20 +282,20 @@ let tests =
           <| fun () ->
               task {
                   use site = new Site([ 1L; 2L ])
-                  let held = Held()
-                  let! one, two = pairOf site held.Handler held.Handler
-                  let made = [ for value in 1..50 -> call one 2L (int64 value) (number value) ]
-                  let served = [ for value in 1..50 -> call two 1L (int64 value) (number value) ]
+                  let held = BlockingHandler()
+                  let! node1, node2 = connectedPair site held.Handler held.Handler
+                  let calls = [ for value in 1..50 -> call node1 2L (int64 value) (number value) ]
+                  let served = [ for value in 1..50 -> call node2 1L (int64 value) (number value) ]
 
                   for _ in 1..100 do
                       held.Next() |> ignore
 
                   do! site.Stop 1L
 
-                  for work in made @ served do
+                  for work in calls @ served do
                       let! wasSent = isSent work
                       Expect.isTrue wasSent "each had arrived"
 
-                  let! wasSent = isSent (call one 2L 1L (number 1))
+                  let! wasSent = isSent (call node1 2L 1L (number 1))
                   Expect.isFalse wasSent "nothing is sent any more"
               } ]

@@ -20,7 +20,7 @@ let private certificate (issued: IssuedCertificates) authority hosts age =
 /// The certificate of a node that takes all keys for revoked.
 let private revoking (host: string) (issued: IssuedCertificates) =
     issued.Issue("ours", host, [ host ])
-    Some(CertificateStore(issued.Files(Some host, "ours"), TimeProvider.System, NullLogger.Instance, IsRevoked = fun _ -> true))
+    Some(CertificateStore(issued.Files(Some host, "ours"), TimeProvider.System, NullLogger.Instance, IsKeyRevoked = fun _ -> true))
 
 let private ofOrganization (site: string) (host: string) (issued: IssuedCertificates) =
     let authority, files = issued.Files(Some "ours", "ours"), issued.Files(Some host, "ours")
@@ -36,8 +36,8 @@ let private withCertificates body =
 
         try
             let issued = IssuedCertificates directory.FullName
-            issued.Found "ours"
-            issued.Found "another"
+            issued.CreateAuthority "ours"
+            issued.CreateAuthority "another"
             do! body issued
         finally
             directory.Delete true
@@ -50,17 +50,17 @@ let private accepted =
             task {
                 use site =
                     new Site(
-                        { usual [ 1L; 2L ] with
+                        { defaultConfig [ 1L; 2L ] with
                             Certificates = fun id -> certificate issued "ours" [ $"node-%d{id}" ] 0.0 }
                     )
 
-                let! one, two = pairOf site echo echo
+                let! node1, node2 = connectedPair site echo echo
 
                 for size in [ 0; 1; 70_000; 5_000_000 ] do
                     let sent = Array.init size byte
-                    let! there = call one 2L 1L sent
-                    let! back = call two 1L 1L sent
-                    Expect.isTrue (there = sent && back = sent) $"{size} bytes in both directions"
+                    let! replyFrom2 = call node1 2L 1L sent
+                    let! replyFrom1 = call node2 1L 1L sent
+                    Expect.isTrue (replyFrom2 = sent && replyFrom1 = sent) $"{size} bytes in both directions"
             })
 
 /// Certificates of nodes 1 and 2, and what a node writes to its log.
@@ -104,13 +104,13 @@ let private refusals =
           <| fun () ->
               withCertificates (fun issued ->
                   task {
-                      use site = new Site({ usual [ 1L; 2L ] with Certificates = certificates issued })
-                      use journal = new Journal()
-                      let! two = site.Start(2L, echo, journal)
-                      let! one = site.Start(1L, echo, journal)
-                      let! outcome = Task.WhenAny(journal.Has reason, connected two 1L)
+                      use site = new Site({ defaultConfig [ 1L; 2L ] with Certificates = certificates issued })
+                      use warnings = new WarningLog()
+                      let! node2 = site.Start(2L, echo, warnings)
+                      let! node1 = site.Start(1L, echo, warnings)
+                      let! outcome = Task.WhenAny(warnings.WaitFor reason, connected node2 1L)
                       do! outcome
-                      Expect.isFalse (one[2L].IsConnected || two[1L].IsConnected) "no connection"
+                      Expect.isFalse (node1[2L].IsConnected || node2[1L].IsConnected) "no connection"
                   }) ]
 
 let private impostor =
@@ -119,19 +119,19 @@ let private impostor =
         withCertificates (fun issued ->
             task {
                 let setting =
-                    { usual [ 1L; 2L ] with
+                    { defaultConfig [ 1L; 2L ] with
                         Certificates = fun id -> certificate issued "ours" [ $"node-%d{id}" ] 0.0 }
 
                 use site = new Site(setting)
-                use journal = new Journal()
-                let! two = site.Start(2L, echo, journal)
+                use warnings = new WarningLog()
+                let! node2 = site.Start(2L, echo, warnings)
                 let! _ = site.Start(1L, echo)
-                do! connected two 1L
+                do! connected node2 1L
                 use other = new Site({ setting with Key = fun _ -> None })
-                other.Addresses[2L] <- two.ListensAt
+                other.Addresses[2L] <- node2.LocalEndPoint
                 let! _ = other.Start(1L, echo)
-                do! journal.Has "node 1 is connected"
-                Expect.isEmpty (journal.About "replaced by a newer connection") "the member keeps its connection"
+                do! warnings.WaitFor "node 1 is connected"
+                Expect.isEmpty (warnings.Matching "replaced by a newer connection") "the member keeps its connection"
             })
 
 let private expiry =
@@ -141,14 +141,14 @@ let private expiry =
             task {
                 let age = 1.0 - TimeSpan.FromSeconds(8.0).TotalDays
                 let stores = [ for id in 1..2 -> (certificate issued "ours" [ $"node-%d{id}" ] age).Value ]
-                use site = new Site({ usual [ 1L; 2L ] with Certificates = fun id -> Some stores[int id - 1] })
-                let! one, _ = pairOf site echo echo
+                use site = new Site({ defaultConfig [ 1L; 2L ] with Certificates = fun id -> Some stores[int id - 1] })
+                let! node1, _ = connectedPair site echo echo
 
                 while DateTimeOffset.UtcNow < stores.Head.Current.NotAfter.Value.AddSeconds 1.0 do
                     stores |> List.iter _.CloseUntrusted()
                     do! Task.Delay 100
 
-                let! reply = call one 2L 1L [| 1uy |]
+                let! reply = call node1 2L 1L [| 1uy |]
                 Expect.equal reply [| 1uy |] "the reply"
             })
 

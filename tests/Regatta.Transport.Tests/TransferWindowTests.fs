@@ -21,22 +21,22 @@ type private Transfer() =
 
     /// Sends for two minutes. Returns the share of the link that was used, and the longest queue of the second minute, in seconds.
     member _.Run(kbit: float, roundTrip: float) =
-        let began = now.Value
+        let startedAt = now.Value
         let mutable bytes, queue = 0., 0.
 
-        while now.Value < began + 120. do
-            while window.HasRoom do
+        while now.Value < startedAt + 120. do
+            while window.CanSend do
                 let chunk = window.RecordSend window.ChunkBytes
                 busyUntil.Value <- max busyUntil.Value now.Value + float chunk.Bytes / (kbit * 125.)
                 inFlight.Enqueue(busyUntil.Value + roundTrip, chunk)
-                if now.Value > began + 60. then queue <- max queue (busyUntil.Value - now.Value)
+                if now.Value > startedAt + 60. then queue <- max queue (busyUntil.Value - now.Value)
 
             let arrival, chunk = inFlight.Dequeue()
             now.Value <- max now.Value arrival
             window.RecordDelivery chunk
             bytes <- bytes + float chunk.Bytes
 
-        bytes / (kbit * 125.) / (now.Value - began), queue
+        bytes / (kbit * 125.) / (now.Value - startedAt), queue
 
 let private expectFull (share, queue) =
     Expect.isGreaterThan share 0.75 "the share of the link"

@@ -18,11 +18,11 @@ type AlertRunOptions =
         /// See FleetOptions.
         Namespaces: bool
         /// The rules' durations are divided by this.
-        Factor: float
+        Speedup: float
         Seed: int
         /// The path of the program that all nodes run.
         Regatta: string
-        Say: string -> unit
+        Log: string -> unit
         /// Ends the run after the present fault.
         Stop: CancellationToken
     }
@@ -32,13 +32,13 @@ module AlertRun =
     let private table = "alerts"
 
     /// For scrapes, averages and thresholds to show a fault, besides the rule's `for:`.
-    let private detection = TimeSpan.FromSeconds 60.0
+    let private detectionDelay = TimeSpan.FromSeconds 60.0
 
     /// How much longer than the rules wait a fault lasts that must not fire any.
     let private margin = TimeSpan.FromSeconds 10.0
 
     let private configuration (fleet: Fleet) (rules: string) =
-        let targets site = String.concat ", " [ for place in fleet.Shape.Of site -> $"\"127.0.0.1:{(fleet.Ports place).Rest}\"" ]
+        let targets site = String.concat ", " [ for node in fleet.Topology.NodesOf site -> $"\"127.0.0.1:{(fleet.Ports node).Rest}\"" ]
 
         String.concat
             "\n"
@@ -50,23 +50,23 @@ module AlertRun =
                   "    scheme: https"
                   $"    tls_config: {{ ca_file: \"{certificates.AuthorityFile}\" }}"
               "    static_configs:"
-              for site in 0 .. fleet.Shape.Sites - 1 do
-                  $"      - {{ targets: [ {targets site} ], labels: {{ site: {Place.siteName site} }} }}" ]
+              for site in 0 .. fleet.Topology.Sites - 1 do
+                  $"      - {{ targets: [ {targets site} ], labels: {{ site: {NodeId.siteName site} }} }}" ]
 
     /// A client that writes a kilobyte every few milliseconds, so that there is something to lag by. It ignores errors.
     let private write (connections: NodeConnections) (seed: int) (stop: CancellationToken) : Task =
         task {
-            let draw = Random seed
+            let rng = Random seed
             let value = Array.zeroCreate<byte> 1024
 
             while not stop.IsCancellationRequested do
-                draw.NextBytes value
-                let kv = KV.KVClient(connections.To(Nemesis.one draw (connections.Shape.Of 0)))
+                rng.NextBytes value
+                let kv = KV.KVClient(connections.Invoker(Nemesis.pick rng (connections.Topology.NodesOf 0)))
 
                 let request =
                     PutRequest(
                         Table = ByteString.CopyFromUtf8 table,
-                        Key = ByteString.CopyFromUtf8 $"{draw.Next 1000}",
+                        Key = ByteString.CopyFromUtf8 $"{rng.Next 1000}",
                         Value = ByteString.CopyFrom value
                     )
 
@@ -85,94 +85,94 @@ module AlertRun =
         | _ -> firing.IsEmpty
 
     /// The alerts that fire as soon as there are enough to judge, or at the limit.
-    let private first (prometheus: Prometheus) (clock: RunClock) expected (limit: TimeSpan) =
+    let private waitForAlerts (prometheus: Prometheus) (clock: RunClock) expected (timeout: TimeSpan) =
         task {
-            let until = clock.Seconds + limit.TotalSeconds
-            let! now = prometheus.Firing()
-            let mutable firing = now
+            let deadline = clock.Seconds + timeout.TotalSeconds
+            let! current = prometheus.Firing()
+            let mutable firing = current
 
-            while awaitsMore expected firing && clock.Seconds < until do
+            while awaitsMore expected firing && clock.Seconds < deadline do
                 do! Task.Delay(TimeSpan.FromMilliseconds 500.0, TimeProvider.System)
-                let! now = prometheus.Firing()
-                firing <- now
+                let! current = prometheus.Firing()
+                firing <- current
 
             return firing
         }
 
-    let private judge expected (held: float) (firing: string list) =
+    let private checkAlerts expected (elapsed: float) (firing: string list) =
         let names = String.concat ", " firing
 
         match expected with
-        | FiresAll alerts when set firing = set alerts -> Ok $"{names} after %.0f{held} s"
-        | FiresAll alerts -> Error $"""[{names}] fired in %.0f{held} s, expected {String.concat " and " alerts}"""
+        | FiresAll alerts when set firing = set alerts -> Ok $"{names} after %.0f{elapsed} s"
+        | FiresAll alerts -> Error $"""[{names}] fired in %.0f{elapsed} s, expected {String.concat " and " alerts}"""
         | Fires alerts
         | MayFire(alerts, _) when not firing.IsEmpty && firing |> List.forall (fun alert -> List.contains alert alerts) ->
-            Ok $"{names} after %.0f{held} s"
-        | Fires alerts when firing.IsEmpty -> Error $"""no alert in %.0f{held} s, expected {String.concat " or " alerts}"""
+            Ok $"{names} after %.0f{elapsed} s"
+        | Fires alerts when firing.IsEmpty -> Error $"""no alert in %.0f{elapsed} s, expected {String.concat " or " alerts}"""
         | MayFire _
         | Silent _
-        | LeftOut _ when firing.IsEmpty -> Ok $"no alert in %.0f{held} s"
+        | Skipped _ when firing.IsEmpty -> Ok $"no alert in %.0f{elapsed} s"
         | Fires _
         | MayFire _
         | Silent _
-        | LeftOut _ -> Error $"{names} fired after %.0f{held} s, which is not expected"
+        | Skipped _ -> Error $"{names} fired after %.0f{elapsed} s, which is not expected"
 
     /// Injects a fault until an alert fires. After the repair all alerts must end. If no alert is expected, none may fire until then.
-    let private prove (options: AlertRunOptions) (prometheus: Prometheus) (context: FaultContext) expected inflict =
+    let private testFault (options: AlertRunOptions) (prometheus: Prometheus) (context: FaultContext) expected inject =
         task {
             let clock = context.Journal.Clock
-            let longest = FasterRules.longest options.Factor
-            let from = clock.Seconds
-            let! (fault: ActiveFault) = inflict context
-            context.Journal.Say $"  {fault.Target}"
+            let maxPending = FasterRules.maxForDuration options.Speedup
+            let startedAt = clock.Seconds
+            let! (fault: ActiveFault) = inject context
+            context.Journal.Log $"  {fault.Target}"
 
-            let limit =
+            let timeout =
                 match expected with
                 | Fires _
-                | FiresAll _ -> longest + detection
+                | FiresAll _ -> maxPending + detectionDelay
                 | MayFire _
                 | Silent _
-                | LeftOut _ -> longest + margin
+                | Skipped _ -> maxPending + margin
 
-            let! firing = first prometheus clock expected limit
-            let held = clock.Seconds - from
-            let! came = fault.Heal()
-            context.Journal.Fault("  the fault", "", from, fault.Target, came)
-            let repaired = clock.Seconds
-            let! isReady = context.Fleet.Ready()
-            let! late = if firing.IsEmpty then prometheus.Fired(clock.Seconds - from) else Task.FromResult []
+            let! firing = waitForAlerts prometheus clock expected timeout
+            let elapsed = clock.Seconds - startedAt
+            let! outcome = fault.Heal()
+            context.Journal.RecordFault("  the fault", "", startedAt, fault.Target, outcome)
+            let healedAt = clock.Seconds
+            let! isReady = context.Fleet.WaitForReady()
+            let! late = if firing.IsEmpty then prometheus.Fired(clock.Seconds - startedAt) else Task.FromResult []
 
             do!
-                prometheus.Until(
+                prometheus.WaitUntil(
                     "all alerts have ended, pending ones, too",
-                    fun () -> task { let! left = prometheus.Query "ALERTS" in return left.IsEmpty }
+                    fun () -> task { let! active = prometheus.Query "ALERTS" in return active.IsEmpty }
                 )
 
-            let ended = clock.Seconds - repaired
+            let resolveTime = clock.Seconds - healedAt
 
             return
-                match came, judge expected held firing with
-                | NotInflicted why, _ -> Error $"not inflicted: {why}"
+                match outcome, checkAlerts expected elapsed firing with
+                | NotInjected reason, _ -> Error $"not inflicted: {reason}"
                 | _ when not isReady -> Error "the nodes did not get ready after it"
-                | Inflicted _, Ok _ when not late.IsEmpty -> Error $"""{String.concat ", " late} fired after the repair"""
-                | Inflicted _, Ok what when firing.IsEmpty -> Ok what
-                | Inflicted _, Ok what -> Ok $"{what}, until %.0f{ended} s after the repair"
-                | Inflicted _, Error why -> Error why
+                | Injected _, Ok _ when not late.IsEmpty -> Error $"""{String.concat ", " late} fired after the repair"""
+                | Injected _, Ok what when firing.IsEmpty -> Ok what
+                | Injected _, Ok what -> Ok $"{what}, until %.0f{resolveTime} s after the repair"
+                | Injected _, Error reason -> Error reason
         }
 
-    let private nothing (_: FaultContext) =
-        Task.FromResult { Target = "no fault"; Lasts = TimeSpan.Zero; Heal = Nemesis.over (Inflicted "") }
+    let private noFault (_: FaultContext) =
+        Task.FromResult { Target = "no fault"; HoldTime = TimeSpan.Zero; Heal = Nemesis.noHeal (Injected "") }
 
     /// The names of the faults whose alerts were not as expected.
-    let play (options: AlertRunOptions) : Task<string list> =
+    let run (options: AlertRunOptions) : Task<string list> =
         task {
             let! server = ToxiproxyServer.StartAsync(Some options.Seed, CancellationToken.None)
             use _ = server
             let clock = RunClock()
-            let journal = Journal(clock, fun what -> options.Say $"%7.1f{clock.Seconds} s  %s{what}")
+            let journal = Journal(clock, fun what -> options.Log $"%7.1f{clock.Seconds} s  %s{what}")
 
             let fleetOptions =
-                { Shape = { Sites = 2; Relays = 0; NodesPerSite = options.NodesPerSite }
+                { Topology = { Sites = 2; Relays = 0; NodesPerSite = options.NodesPerSite }
                   Regatta = options.Regatta
                   Engine = "raft"
                   ChangelogRevisions = 1200L
@@ -180,74 +180,74 @@ module AlertRun =
 
             use! fleet = Fleet.Open(fleetOptions, server.Url, journal)
             use connections = new NodeConnections(fleet)
-            let! isReady = fleet.Ready()
+            let! isReady = fleet.WaitForReady()
             if not isReady then failwith "the nodes did not get ready"
-            use direct = new Agreement.Direct(fleet, table)
+            use direct = new Agreement.DirectClients(fleet, table)
             do! TableRun.create fleet direct table
-            let rules = fleet.Scratch "alerts.yaml"
-            File.WriteAllText(rules, FasterRules.divide options.Factor (File.ReadAllText FasterRules.path))
-            let configured = fleet.Scratch "prometheus.yaml"
-            File.WriteAllText(configured, configuration fleet rules)
-            use! prometheus = Prometheus.Start(configured, fleet.Scratch "prometheus")
-            use writing = new CancellationTokenSource()
-            let writers = [ for number in 1..4 -> write connections (options.Seed + number) writing.Token ]
+            let rules = fleet.TempPath "alerts.yaml"
+            File.WriteAllText(rules, FasterRules.speedUp options.Speedup (File.ReadAllText FasterRules.path))
+            let configFile = fleet.TempPath "prometheus.yaml"
+            File.WriteAllText(configFile, configuration fleet rules)
+            use! prometheus = Prometheus.Start(configFile, fleet.TempPath "prometheus")
+            use stopWriters = new CancellationTokenSource()
+            let writers = [ for number in 1..4 -> write connections (options.Seed + number) stopWriters.Token ]
 
             let context () =
                 { Fleet = fleet
                   Journal = journal
                   NodeConnections = connections
                   TemporaryTables = TemporaryTables()
-                  Draw = Random options.Seed
+                  Rng = Random options.Seed
                   Table = table }
 
-            let wrong = ResizeArray<string>()
+            let failed = ResizeArray<string>()
 
-            let attempt name expected inflict =
+            let runCase name expected inject =
                 task {
-                    journal.Say name
+                    journal.Log name
 
                     let! result =
                         task {
                             try
-                                return! prove options prometheus (context ()) expected inflict
+                                return! testFault options prometheus (context ()) expected inject
                             with e ->
                                 return Error $"{e.Message}"
                         }
 
                     match result with
                     | Ok what -> Console.WriteLine $"%-24s{name} %s{what}"
-                    | Error why ->
-                        wrong.Add name
-                        Console.WriteLine $"%-24s{name} WRONG: %s{why}"
+                    | Error reason ->
+                        failed.Add name
+                        Console.WriteLine $"%-24s{name} WRONG: %s{reason}"
                 }
 
             /// Faults follow each other faster than in practice: a node that restarts once in each of them restarts too often.
-            let forgetRestarts () =
-                let counted = FasterRules.divide options.Factor "changes(process_start_time_seconds[15m]) > 1"
+            let waitForRestartsToExpire () =
+                let query = FasterRules.speedUp options.Speedup "changes(process_start_time_seconds[15m]) > 1"
 
-                prometheus.Until(
+                prometheus.WaitUntil(
                     "no node has restarted twice lately",
-                    (fun () -> task { let! some = prometheus.Query counted in return some.IsEmpty }),
-                    TimeSpan.FromMinutes 20.0 / options.Factor
+                    (fun () -> task { let! series = prometheus.Query query in return series.IsEmpty }),
+                    TimeSpan.FromMinutes 20.0 / options.Speedup
                 )
 
-            do! attempt "(no fault)" (Silent "") nothing
+            do! runCase "(no fault)" (Silent "") noFault
 
             for nemesis in options.Nemeses do
                 if not options.Stop.IsCancellationRequested then
-                    match nemesis.Obstacle fleet, ExpectedAlerts.find nemesis.Name with
-                    | Some why, _
-                    | None, LeftOut why -> Console.WriteLine $"%-24s{nemesis.Name} left out: %s{why}"
+                    match nemesis.SkipReason fleet, ExpectedAlerts.find nemesis.Name with
+                    | Some reason, _
+                    | None, Skipped reason -> Console.WriteLine $"%-24s{nemesis.Name} left out: %s{reason}"
                     | None, expected ->
-                        do! forgetRestarts ()
-                        do! attempt nemesis.Name expected nemesis.Inflict
+                        do! waitForRestartsToExpire ()
+                        do! runCase nemesis.Name expected nemesis.Inject
 
-            do! writing.CancelAsync()
+            do! stopWriters.CancelAsync()
             do! Task.WhenAll writers
 
             for finding in journal.Findings do
-                wrong.Add "the nodes"
+                failed.Add "the nodes"
                 Console.WriteLine $"FOUND: {finding}"
 
-            return List.ofSeq wrong
+            return List.ofSeq failed
         }

@@ -7,11 +7,11 @@ type ExpectedAlert =
     /// All of these fire, before any other one.
     | FiresAll of alerts: string list
     /// The site may cope with it. If it does not, one of these alerts fires.
-    | MayFire of alerts: string list * why: string
+    | MayFire of alerts: string list * reason: string
     /// Nobody needs to know, or no node can: the reason.
-    | Silent of why: string
+    | Silent of reason: string
     /// `alerts` cannot check it, with its two sites and its divided time: the reason.
-    | LeftOut of why: string
+    | Skipped of reason: string
 
 /// The expected alert of docs/monitoring/alerts.yaml for each kind of fault. chaos/README.md shows the same table.
 module ExpectedAlerts =
@@ -89,8 +89,8 @@ module ExpectedAlerts =
             "site-limit" ]
           Silent "Follower sites use another node of the leader site, so clients notice nothing.", [ "isolate-source" ]
           Silent "The nodes recover by themselves within a minute.", [ "rolling-restart"; "wiped-disk"; "wiped-site"; "restored-disk" ]
-          LeftOut "The site is stopped for a minute, to restore its disks by hand.", [ "restored-majority" ]
-          LeftOut "These two sites have no relay.", [ "relay-cut"; "relay-stall"; "relay-pause"; "relay-kill" ]
+          Skipped "The site is stopped for a minute, to restore its disks by hand.", [ "restored-majority" ]
+          Skipped "These two sites have no relay.", [ "relay-cut"; "relay-stall"; "relay-pause"; "relay-kill" ]
           Silent "No guarantee depends on the time of day.", [ "clock-flicker" ]
           MayFire([ "RegattaClockSkew" ], "Clocks may differ by up to a minute."),
           [ "clock-forward"; "clock-back"; "clocks-apart"; "clock-years" ]

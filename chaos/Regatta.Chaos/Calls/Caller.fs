@@ -14,11 +14,11 @@ open Regatta.Testing.Nodes
 
 /// Connections to all nodes over the links for clients.
 type NodeConnections(fleet: Fleet) =
-    let connect place = Channels.underFaults (fleet.Links.Port { From = Clients; To = place }) fleet.ClientCertificates
-    let channels = Map [ for place in fleet.Shape.All -> place, connect place ]
+    let connect node = Channels.withTimeouts (fleet.Links.Port { From = Clients; To = node }) fleet.ClientCertificates
+    let channels = Map [ for node in fleet.Topology.AllNodes -> node, connect node ]
     let invokers = channels |> Map.map (fun _ channel -> channel.Current.Invoker)
-    member _.Shape = fleet.Shape
-    member _.To place = invokers[place]
+    member _.Topology = fleet.Topology
+    member _.Invoker node = invokers[node]
 
     interface IDisposable with
         member _.Dispose() =
@@ -36,16 +36,16 @@ type CallMode =
         /// 0: any.
         MaxStaleness: TimeSpan
         /// Uses IterateRange: pages of one view.
-        InPages: bool
+        IsPaged: bool
         /// Of the keys that are put; 0: none.
         Lease: int64
     }
 
 /// A session's state: its token as text, the greatest revision that it has received with one, and another session's.
 and SessionTokens() =
-    member val Own = "" with get, set
-    member val Seen = 0L with get, set
-    member val Other: (string * Revision) option = None with get, set
+    member val Token = "" with get, set
+    member val SeenRevision = 0L with get, set
+    member val SharedToken: (string * Revision) option = None with get, set
 
 module CallMode =
     let plain kind =
@@ -53,58 +53,58 @@ module CallMode =
           Session = None
           Consistency = Consistency.Site
           MaxStaleness = TimeSpan.Zero
-          InPages = false
+          IsPaged = false
           Lease = 0L }
 
     let local kind = { plain kind with Consistency = Consistency.Local }
 
 /// A client: makes one call at a time and records it. Not thread-safe.
 type Caller(number: int, connections: NodeConnections, table: string, recorder: Recorder, journal: Journal) =
-    static let patience = TimeSpan.FromSeconds 4.0
+    static let timeout = TimeSpan.FromSeconds 4.0
     let name = ByteString.CopyFromUtf8 table
-    let leases = Map [ for place in connections.Shape.All -> place, Leases.LeasesClient(connections.To place) ]
-    let kvs = Map [ for place in connections.Shape.All -> place, KV.KVClient(connections.To place) ]
+    let leases = Map [ for node in connections.Topology.AllNodes -> node, Leases.LeasesClient(connections.Invoker node) ]
+    let kvs = Map [ for node in connections.Topology.AllNodes -> node, KV.KVClient(connections.Invoker node) ]
 
     let headers (mode: CallMode) =
-        let all = Metadata()
+        let metadata = Metadata()
 
         match mode.Session with
         | Some tokens ->
-            for token in tokens.Own :: (tokens.Other |> Option.map fst |> Option.toList) do
-                all.Add("regatta-session", token)
+            for token in tokens.Token :: (tokens.SharedToken |> Option.map fst |> Option.toList) do
+                metadata.Add("regatta-session", token)
         | None -> ()
 
-        all
+        metadata
 
-    let noteToken (mode: CallMode) (revision: Revision) (trailers: Metadata) =
+    let updateToken (mode: CallMode) (revision: Revision) (trailers: Metadata) =
         match mode.Session, trailers.GetValue "regatta-session" |> Option.ofObj with
         | Some tokens, Some token ->
-            tokens.Own <- token
-            tokens.Seen <- max tokens.Seen revision
+            tokens.Token <- token
+            tokens.SeenRevision <- max tokens.SeenRevision revision
         | _ -> ()
 
-    let shown (mode: CallMode) =
+    let sessionRevision (mode: CallMode) =
         match mode.Session with
-        | Some tokens -> tokens.Other |> Option.map snd |> Option.fold max tokens.Seen
+        | Some tokens -> tokens.SharedToken |> Option.map snd |> Option.fold max tokens.SeenRevision
         | None -> 0L
 
     let staleness (trailers: Metadata) =
         trailers.GetValue "regatta-staleness-ms" |> Option.ofObj |> Option.map (fun text -> int64 text * 1000L)
 
-    let answer (call: AsyncUnaryCall<'a>) (read: 'a -> Reply option) =
+    let unary (call: AsyncUnaryCall<'a>) (read: 'a -> Reply option) =
         task {
             use call = call
             let! reply = call.ResponseAsync
             return read reply, call.GetTrailers()
         }
 
-    let ranged (kv: KV.KVClient) mode (options: CallOptions) (op: RangeOp) filter =
+    let readRange (kv: KV.KVClient) mode (options: CallOptions) (op: RangeOp) filter =
         task {
             let request = Wire.range name op filter
             request.Consistency <- mode.Consistency
             request.MaxStalenessMs <- uint64 mode.MaxStaleness.TotalMilliseconds
 
-            if mode.InPages then
+            if mode.IsPaged then
                 use call = kv.IterateRange(request, options)
                 let pages = List()
 
@@ -113,39 +113,39 @@ type Caller(number: int, connections: NodeConnections, table: string, recorder: 
 
                 return Wire.ofPages (List.ofSeq pages), call.GetTrailers()
             else
-                return! answer (kv.RangeAsync(request, options)) (fun page -> Wire.ofPages [ page ])
+                return! unary (kv.RangeAsync(request, options)) (fun page -> Wire.ofPages [ page ])
         }
 
     let transact (kv: KV.KVClient) mode options txn =
         let request = Wire.txn name txn
         if Txn.isReadOnly txn then request.Consistency <- mode.Consistency
-        answer (kv.TxnAsync(request, options)) (Wire.ofTxn >> Some)
+        unary (kv.TxnAsync(request, options)) (Wire.ofTxn >> Some)
 
-    let perform (kv: KV.KVClient) mode (request: Request) =
-        let options = CallOptions(headers mode, Nullable(DateTime.UtcNow + patience))
+    let send (kv: KV.KVClient) mode (request: Request) =
+        let options = CallOptions(headers mode, Nullable(DateTime.UtcNow + timeout))
 
         match request with
         | Request.Write(Command.Put put) ->
             let message = Wire.put name put
             message.Lease <- mode.Lease
-            answer (kv.PutAsync(message, options)) (Wire.ofPut >> Some)
-        | Request.Write(Command.Delete delete) -> answer (kv.DeleteRangeAsync(Wire.delete name delete, options)) (Wire.ofDelete >> Some)
+            unary (kv.PutAsync(message, options)) (Wire.ofPut >> Some)
+        | Request.Write(Command.Delete delete) -> unary (kv.DeleteRangeAsync(Wire.delete name delete, options)) (Wire.ofDelete >> Some)
         | Request.Write(Command.Txn txn) -> transact kv mode options txn
         | Request.Write Command.Dummy -> invalidOp "no client asks for nothing"
         | Request.Read(Query.Txn txn)
         | Request.LocalRead(Query.Txn txn) -> transact kv mode options txn
         | Request.Read(Query.Range(op, filter))
-        | Request.LocalRead(Query.Range(op, filter)) -> ranged kv mode options op filter
+        | Request.LocalRead(Query.Range(op, filter)) -> readRange kv mode options op filter
 
     /// The call had no effect and will have none: the status or the node's trailer says so. That is checked against the table's history.
-    let isCertain (e: RpcException) =
+    let isNotApplied (e: RpcException) =
         e.StatusCode = StatusCode.InvalidArgument
         || e.StatusCode = StatusCode.NotFound
         || e.StatusCode = StatusCode.FailedPrecondition
         || e.StatusCode = StatusCode.ResourceExhausted
         || WriteOutcomes.Of e = WriteOutcome.NotApplied
 
-    let isChange request =
+    let isMutation request =
         match request with
         | Request.Write command -> Command.mutates command
         | _ -> false
@@ -155,58 +155,58 @@ type Caller(number: int, connections: NodeConnections, table: string, recorder: 
     member _.Now = recorder.Clock.Now
 
     /// A call of the service Leases: it is not recorded.
-    member _.Ask(place: Place, call: Leases.LeasesClient -> CallOptions -> AsyncUnaryCall<'a>) : Task<Result<'a, Status>> =
+    member _.CallLeases(node: NodeId, call: Leases.LeasesClient -> CallOptions -> AsyncUnaryCall<'a>) : Task<Result<'a, Status>> =
         task {
             try
-                let! reply = (call leases[place] (CallOptions(deadline = Nullable(DateTime.UtcNow + patience)))).ResponseAsync
+                let! reply = (call leases[node] (CallOptions(deadline = Nullable(DateTime.UtcNow + timeout)))).ResponseAsync
                 return Ok reply
             with :? RpcException as e ->
                 return Error e.Status
         }
 
     /// The client was told that the key with this value stays until then.
-    member _.Promised(value, until) = recorder.Promise(value, until)
+    member _.RecordPromise(value, until) = recorder.RecordPromise(value, until)
 
     /// The client does not need the key with this value any more.
-    member _.Released value = recorder.Release value
+    member _.RecordRelease value = recorder.RecordRelease value
 
     /// The answer, if there is one.
-    member _.Call(place: Place, mode: CallMode, request: Request) : Task<Reply option> =
+    member _.Call(node: NodeId, mode: CallMode, request: Request) : Task<Reply option> =
         task {
-            let began = recorder.Clock.Now
-            let least = shown mode
+            let startedAt = recorder.Clock.Now
+            let minRevision = sessionRevision mode
 
             let record outcome staleness failure =
                 recorder.Add
                     { Observation =
                         { Client = number
                           Request = request
-                          Began = began
+                          Began = startedAt
                           Ended = recorder.Clock.Now
                           Outcome = outcome }
                       Kind = mode.Kind
                       Client = $"{mode.Kind} {number}"
-                      Place = place
-                      IsOfSession = mode.Session.IsSome
+                      NodeId = node
+                      InSession = mode.Session.IsSome
                       Staleness = staleness
-                      MostStaleness =
+                      StalenessLimit =
                         if mode.MaxStaleness = TimeSpan.Zero then None else Some(int64 mode.MaxStaleness.TotalMilliseconds * 1000L)
-                      LeastRevision = least
+                      SessionRevision = minRevision
                       Failure = failure }
 
             try
-                match! perform kvs[place] mode request with
+                match! send kvs[node] mode request with
                 | Some reply, trailers ->
-                    noteToken mode reply.Revision trailers
+                    updateToken mode reply.Revision trailers
                     record (Outcome.Answered reply) (staleness trailers) ""
                     return Some reply
                 | None, _ ->
-                    journal.Finds $"{Place.name place} gave one range in pages of several revisions"
+                    journal.AddFinding $"{NodeId.name node} gave one range in pages of several revisions"
                     record Outcome.Refused None "pages of several revisions"
                     return None
             with :? RpcException as e ->
-                noteToken mode 0L e.Trailers
-                let isKnown = isCertain e || not (isChange request)
+                updateToken mode 0L e.Trailers
+                let isKnown = isNotApplied e || not (isMutation request)
                 record (if isKnown then Outcome.Refused else Outcome.Unknown) None $"{e.StatusCode}: {e.Status.Detail}"
                 return None
         }

@@ -14,25 +14,25 @@ open Regatta.Testing.Nodes
 /// everything from each node. The nodes must agree on every revision.
 type ChangelogCollector(fleet: Fleet, table: string, journal: Journal) =
     let gate = obj ()
-    let told = Dictionary<Revision, Command>()
+    let changelog = Dictionary<Revision, Command>()
     let stop = new CancellationTokenSource()
-    let mutable reached = 0L
+    let mutable lastRevision = 0L
 
-    let note (place: Place) (revision: Revision) command =
+    let record (nodeId: NodeId) (revision: Revision) command =
         lock gate (fun () ->
-            match told.TryGetValue revision with
-            | true, known when known <> command ->
-                journal.Finds
-                    $"{Place.name place} has another revision {revision} of table {table}: %A{command}, and another node %A{known}"
+            match changelog.TryGetValue revision with
+            | true, existing when existing <> command ->
+                journal.AddFinding
+                    $"{NodeId.name nodeId} has another revision {revision} of table {table}: %A{command}, and another node %A{existing}"
             | true, _ -> ()
             | _ ->
-                told[revision] <- command
+                changelog[revision] <- command
 
-                while told.ContainsKey(reached + 1L) do
-                    reached <- reached + 1L)
+                while changelog.ContainsKey(lastRevision + 1L) do
+                    lastRevision <- lastRevision + 1L)
 
     /// Reads from a revision on until the stream ends. Returns the last revision, or the one from which other nodes must be read.
-    let follow (node: CallInvoker) place (from: Revision) (toldUpTo: Revision -> unit) =
+    let follow (node: CallInvoker) nodeId (from: Revision) (onProgress: Revision -> unit) =
         task {
             let request = ReplicateRequest(Table = ByteString.CopyFromUtf8 table, LeaderIndex = uint64 from, Follow = true)
             use call = Log.LogClient(node).Replicate(request, cancellationToken = stop.Token)
@@ -41,22 +41,22 @@ type ChangelogCollector(fleet: Fleet, table: string, journal: Journal) =
                 match call.ResponseStream.Current.CommandsResponse with
                 | null ->
                     match call.ResponseStream.Current.ErrorResponse |> Option.ofObj |> Option.map _.Error with
-                    | Some ReplicateError.UseSnapshot -> toldUpTo (lock gate (fun () -> reached))
+                    | Some ReplicateError.UseSnapshot -> onProgress (lock gate (fun () -> lastRevision))
                     | _ -> ()
                 | commands ->
                     for command in commands.Commands do
-                        note place (int64 command.LeaderIndex) (Wire.ofLogged command.Command)
-                        toldUpTo (int64 command.LeaderIndex)
+                        record nodeId (int64 command.LeaderIndex) (Wire.ofChangelog command.Command)
+                        onProgress (int64 command.LeaderIndex)
         }
 
-    let listen (place: Place) =
+    let listen (nodeId: NodeId) =
         task {
-            use channels = Channels.underFaults (fleet.Ports(place).Replication) fleet.ClientCertificates
+            use channels = Channels.withTimeouts (fleet.Ports(nodeId).Replication) fleet.ClientCertificates
             let mutable next = 1L
 
             while not stop.IsCancellationRequested do
                 try
-                    do! follow channels.Current.Invoker place next (fun revision -> next <- max next (revision + 1L))
+                    do! follow channels.Current.Invoker nodeId next (fun revision -> next <- max next (revision + 1L))
                 with
                 | :? RpcException
                 | :? IO.IOException
@@ -66,19 +66,19 @@ type ChangelogCollector(fleet: Fleet, table: string, journal: Journal) =
                 if not stop.IsCancellationRequested then do! Task.Delay(TimeSpan.FromMilliseconds 50.0, TimeProvider.System)
         }
 
-    let listening = fleet.Shape.Of 0 |> List.map listen
+    let listeners = fleet.Topology.NodesOf 0 |> List.map listen
 
     /// All revisions up to this one were collected.
-    member _.Reached = lock gate (fun () -> reached)
+    member _.LastRevision = lock gate (fun () -> lastRevision)
 
     /// The effects of each revision up to the given one, in order.
-    member _.Commands(upTo: Revision) = lock gate (fun () -> [ for revision in 1L .. upTo -> revision, told[revision] ])
+    member _.Commands(upTo: Revision) = lock gate (fun () -> [ for revision in 1L .. upTo -> revision, changelog[revision] ])
 
     interface IAsyncDisposable with
         member _.DisposeAsync() =
             task {
                 do! stop.CancelAsync()
-                let! _ = Task.WhenAll listening
+                let! _ = Task.WhenAll listeners
                 stop.Dispose()
             }
             |> ValueTask

@@ -14,26 +14,26 @@ let range (range: KeyRange) =
     | Some last when last = Bytes.Zero -> $"{text range.Key}.."
     | Some last -> $"{text range.Key}..{text last}"
 
-let private wishes (words: (bool * string) list) = words |> List.filter fst |> List.map (snd >> (+) ", ") |> String.concat ""
+let private flags (words: (bool * string) list) = words |> List.filter fst |> List.map (snd >> (+) ", ") |> String.concat ""
 
-let private look (op: RangeOp) (filter: RevisionFilter) =
+let private rangeOp (op: RangeOp) (filter: RevisionFilter) =
     range op.Range
-    + wishes
+    + flags
         [ op.Limit > 0L, $"at most {op.Limit}"
           op.Projection = Projection.KeysOnly, "only keys"
           op.Projection = Projection.CountOnly, "only how many"
           filter.MinMod > 0L, $"modified since revision {filter.MinMod}" ]
 
-let private put (put: PutOp) = $"put {text put.Key} = {text put.Value}" + wishes [ put.PrevKv, "previous" ]
-let private delete (delete: DeleteOp) = $"delete {range delete.Range}" + wishes [ delete.PrevKv, "previous"; delete.Count, "count" ]
+let private put (put: PutOp) = $"put {text put.Key} = {text put.Value}" + flags [ put.PrevKv, "previous" ]
+let private delete (delete: DeleteOp) = $"delete {range delete.Range}" + flags [ delete.PrevKv, "previous"; delete.Count, "count" ]
 
 let private op op =
     match op with
     | Op.Put op -> put op
     | Op.Delete op -> delete op
-    | Op.Range op -> $"get {look op RevisionFilter.None}"
+    | Op.Range op -> $"get {rangeOp op RevisionFilter.None}"
 
-let private compared (compare: Compare) =
+let private comparison (compare: Compare) =
     let relation =
         match compare.Relation with
         | Relation.Equal -> "="
@@ -51,14 +51,14 @@ let private compared (compare: Compare) =
 
 let private txn (txn: Txn) =
     let ops ops = ops |> List.map op |> String.concat "; "
-    let compares = txn.Compares |> List.map compared |> String.concat " and "
+    let compares = txn.Compares |> List.map comparison |> String.concat " and "
     let condition = if compares = "" then "" else $"if {compares}: "
     let otherwise = if txn.Failure.IsEmpty then "" else $" else: {ops txn.Failure}"
     $"{condition}{ops txn.Success}{otherwise}"
 
 let private query query =
     match query with
-    | Query.Range(op, filter) -> look op filter
+    | Query.Range(op, filter) -> rangeOp op filter
     | Query.Txn read -> txn read
 
 let request request =
@@ -67,8 +67,8 @@ let request request =
     | Request.Write(Command.Delete op) -> delete op
     | Request.Write(Command.Txn change) -> txn change
     | Request.Write Command.Dummy -> "nothing"
-    | Request.Read asked -> $"read {query asked}"
-    | Request.LocalRead asked -> $"read locally {query asked}"
+    | Request.Read q -> $"read {query q}"
+    | Request.LocalRead q -> $"read locally {query q}"
 
 let private pair (kv: KeyValue) =
     let entry = kv.Entry
@@ -76,10 +76,10 @@ let private pair (kv: KeyValue) =
 
 let private pairs (kvs: KeyValue list) = if kvs.IsEmpty then "nothing" else kvs |> List.map pair |> String.concat "; "
 
-let rec private answer response =
+let rec private showResponse response =
     match response with
     | Response.Range { Kvs = []; Count = count } when count > 0L -> $"{count} keys"
-    | Response.Range found -> pairs found.Kvs + (if found.More then "; and more" else "")
+    | Response.Range result -> pairs result.Kvs + (if result.More then "; and more" else "")
     | Response.Put None
     | Response.Dummy -> "done"
     | Response.Put(Some previous) -> $"done, before: {pair previous}"
@@ -87,7 +87,7 @@ let rec private answer response =
     | Response.Delete(_, previous) -> $"deleted {pairs previous}"
     | Response.Txn(succeeded, responses) ->
         let branch = if succeeded then "" else "else: "
-        branch + (responses |> List.map answer |> String.concat "; ")
+        branch + (responses |> List.map showResponse |> String.concat "; ")
 
 /// An event of a watch; none.
 let event (event: (Revision * Event) option) =
@@ -96,4 +96,4 @@ let event (event: (Revision * Event) option) =
     | Some(_, Event.Put kv) -> $"put {pair kv}"
     | Some(revision, Event.Delete key) -> $"delete {text key} at revision {revision}"
 
-let reply (reply: Reply) = $"at revision {reply.Revision}: {answer reply.Response}"
+let reply (reply: Reply) = $"at revision {reply.Revision}: {showResponse reply.Response}"

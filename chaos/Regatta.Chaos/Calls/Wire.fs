@@ -20,7 +20,7 @@ let private pair (kv: Mvcc.KeyValue) : KeyValue =
 
 let private previous (kv: Mvcc.KeyValue | null) = kv |> Option.ofObj |> Option.map pair
 
-let private compared (compare: Compare) =
+let private toCompare (compare: Compare) =
     let result =
         match compare.Relation with
         | Relation.Equal -> Mvcc.Compare.Types.CompareResult.Equal
@@ -50,7 +50,7 @@ let private compared (compare: Compare) =
 
     message
 
-let private operation (op: Op) =
+let private toRequestOp (op: Op) =
     match op with
     | Op.Range range ->
         Mvcc.RequestOp(
@@ -78,9 +78,9 @@ let private operation (op: Op) =
 
 let txn (table: ByteString) (txn: Txn) =
     let message = TxnRequest(Table = table)
-    message.Compare.AddRange(List.map compared txn.Compares)
-    message.Success.AddRange(List.map operation txn.Success)
-    message.Failure.AddRange(List.map operation txn.Failure)
+    message.Compare.AddRange(List.map toCompare txn.Compares)
+    message.Success.AddRange(List.map toRequestOp txn.Success)
+    message.Failure.AddRange(List.map toRequestOp txn.Failure)
     message
 
 let range (table: ByteString) (range: RangeOp) (filter: RevisionFilter) =
@@ -130,8 +130,12 @@ let ofDelete (reply: DeleteRangeResponse) : Reply =
 let private ofOperation (response: Mvcc.ResponseOp) =
     match response.ResponseCase with
     | Mvcc.ResponseOp.ResponseOneofCase.ResponseRange ->
-        let found = response.ResponseRange
-        Response.Range { Kvs = found.Kvs |> Seq.map pair |> List.ofSeq; More = found.More; Count = found.Count }
+        let result = response.ResponseRange
+
+        Response.Range
+            { Kvs = result.Kvs |> Seq.map pair |> List.ofSeq
+              More = result.More
+              Count = result.Count }
     | Mvcc.ResponseOp.ResponseOneofCase.ResponsePut -> Response.Put(previous response.ResponsePut.PrevKv)
     | Mvcc.ResponseOp.ResponseOneofCase.ResponseDeleteRange ->
         let deleted = response.ResponseDeleteRange
@@ -143,7 +147,7 @@ let ofTxn (reply: TxnResponse) : Reply =
       Response = Response.Txn(reply.Succeeded, reply.Responses |> Seq.map ofOperation |> List.ofSeq) }
 
 /// The effects of one revision, as a leader site sends them to followers: a command without compares and reads.
-let ofLogged (command: Mvcc.Command) : Command =
+let ofChangelog (command: Mvcc.Command) : Command =
     let toOp (op: Mvcc.RequestOp) =
         match op.RequestCase with
         | Mvcc.RequestOp.RequestOneofCase.RequestPut ->

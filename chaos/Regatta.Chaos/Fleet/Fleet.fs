@@ -10,7 +10,7 @@ open Regatta.Testing.Nodes
 /// How the nodes of a run are started.
 type FleetOptions =
     {
-        Shape: Shape
+        Topology: Topology
         /// The path of the program that all nodes run.
         Regatta: string
         /// The value of the option raft.engine.
@@ -23,19 +23,19 @@ type FleetOptions =
 
 /// The directory of the traces of each site's nodes.
 type SiteTraces(root: string) =
-    let founded = Dictionary<int, int>()
+    let incarnations = Dictionary<int, int>()
     let paused = HashSet<int>()
 
     let count site =
-        match founded.TryGetValue site with
+        match incarnations.TryGetValue site with
         | true, number -> number
         | _ -> 0
 
-    let directory site number = Path.Combine(root, $"{Place.siteName site}-{number}")
-    member _.Now site = if paused.Contains site then Path.Combine(root, "unchecked") else directory site (count site)
+    let directory site number = Path.Combine(root, $"{NodeId.siteName site}-{number}")
+    member _.Current site = if paused.Contains site then Path.Combine(root, "unchecked") else directory site (count site)
 
     member _.Begin site =
-        founded[site] <- count site + 1
+        incarnations[site] <- count site + 1
         paused.Remove site |> ignore
 
     member _.Pause site = paused.Add site |> ignore
@@ -47,53 +47,54 @@ type Fleet
     (
         options: FleetOptions,
         hosts: Host list,
-        ports: Map<Place, Ports>,
-        connections: Ports list,
+        ports: Map<NodeId, Ports>,
+        proxyPorts: Ports list,
         links: Links,
         certificates: FleetCertificates option,
         clocks: NodeClocks,
         traces: SiteTraces,
-        scratch: Scratch
+        scratch: TempDirectory
     ) =
-    static let ownDisks = Machine.isRoot && File.Exists "/dev/loop-control" && Machine.isThere "mkfs.ext4" && Machine.isThere "losetup"
+    static let hasDedicatedDisks =
+        Machine.isRoot && File.Exists "/dev/loop-control" && Machine.isInstalled "mkfs.ext4" && Machine.isInstalled "losetup"
 
-    static let upstreams (shape: Shape) (ports: Map<Place, Ports>) =
-        [ for place in shape.All do
-              { From = Clients; To = place }, ports[place].Clients
+    static let upstreams (topology: Topology) (ports: Map<NodeId, Ports>) =
+        [ for node in topology.AllNodes do
+              { From = Clients; To = node }, ports[node].Clients
 
-              for other in shape.Of place.Site do
-                  if other <> place then { From = Node other; To = place }, ports[place].Raft
+              for other in topology.NodesOf node.Site do
+                  if other <> node then { From = Node other; To = node }, ports[node].Raft
 
-              if place.Site > 0 then
-                  for upstream in shape.Upstreams place.Site do
-                      { From = Follower place; To = upstream }, ports[upstream].Replication
-              elif shape.Relays > 0 then
-                  { From = OtherSites; To = place }, ports[place].Replication ]
+              if node.Site > 0 then
+                  for upstream in topology.Upstreams node.Site do
+                      { From = Follower node; To = upstream }, ports[upstream].Replication
+              elif topology.Relays > 0 then
+                  { From = OtherSites; To = node }, ports[node].Replication ]
 
-    static let start (options: FleetOptions) (ports: Map<Place, Ports>) (links: Links) (place: Place) data =
-        let shape = options.Shape
+    static let start (options: FleetOptions) (ports: Map<NodeId, Ports>) (links: Links) (node: NodeId) data =
+        let topology = options.Topology
         let scheme = if options.Namespaces then "https://" else "http://"
 
-        let to' from other =
+        let addressOf from other =
             match from with
             | Node _ when options.Namespaces -> $"{Router.hostName other}:{ports[other].Raft}"
             | _ when options.Namespaces -> $"{Router.hostName other}:{ports[other].Replication}"
-            | Node _ when other = place -> $"127.0.0.1:{ports[place].Raft}"
+            | Node _ when other = node -> $"127.0.0.1:{ports[node].Raft}"
             | _ -> $"127.0.0.1:{links.Port { From = from; To = other }}"
 
-        let addresses = [ for other in shape.Of place.Site -> to' (Node place) other ]
+        let addresses = [ for other in topology.NodesOf node.Site -> addressOf (Node node) other ]
 
-        let followed =
-            if place.Site = 0 then
+        let replicationArgs =
+            if node.Site = 0 then
                 // Leaf sites learn this address from the catalogue.
-                if shape.Relays > 0 then [ "--replication.advertise-address"; scheme + to' OtherSites place ] else []
+                if topology.Relays > 0 then [ "--replication.advertise-address"; scheme + addressOf OtherSites node ] else []
             else
                 [ "--replication.leader-address"
-                  String.concat "," [ for other in shape.Upstreams place.Site -> scheme + to' (Follower place) other ] ]
+                  String.concat "," [ for other in topology.Upstreams node.Site -> scheme + addressOf (Follower node) other ] ]
 
-        let common =
+        let commonArgs =
             [ "--site-name"
-              Place.siteName place.Site
+              NodeId.siteName node.Site
               "--raft.engine"
               options.Engine
               "--changelog.max-count"
@@ -108,48 +109,52 @@ type Fleet
               "--limits.page-bytes"
               "4KiB" ]
 
-        let command = if place.Site = 0 then "leader" else "follower"
-        let start = Launch.node command (place.Node + 1) data ports[place] addresses (followed @ common)
+        let command = if node.Site = 0 then "leader" else "follower"
+        let start = Launch.node command (node.Node + 1) data ports[node] addresses (replicationArgs @ commonArgs)
         { start with Regatta = options.Regatta }
 
     /// Moves a node into its namespace, where it listens on all addresses, with TLS.
-    static let inNamespace (place: Place) (start: NodeStart) (certificates: FleetCertificates) =
+    static let inNamespace (node: NodeId) (start: NodeStartInfo) (certificates: FleetCertificates) =
         let exposed (argument: string) = argument.Replace("http://", "https://").Replace("127.0.0.1:", "0.0.0.0:")
 
         { start with
-            Prefix = Router.enter place @ start.Prefix
-            Arguments = List.map exposed start.Arguments @ certificates.Options place }
+            Prefix = Router.enter node @ start.Prefix
+            Arguments = List.map exposed start.Arguments @ certificates.Options node }
 
     /// Creates disks, links and clocks, without starting nodes.
     static member Open(options: FleetOptions, toxiproxy: Uri, journal: Journal) =
         task {
-            let shape = options.Shape
-            let scratch = new Scratch()
-            let traces = SiteTraces(scratch.Sub "traces")
+            let topology = options.Topology
+            let scratch = new TempDirectory()
+            let traces = SiteTraces(scratch.PathOf "traces")
             let clocks = NodeClocks scratch
-            let ports = Map [ for place in shape.All -> place, Ports.Take() ]
+            let ports = Map [ for node in topology.AllNodes -> node, Ports.Take() ]
             if options.Namespaces then Router.start ports
-            let certificates = if options.Namespaces then Some(FleetCertificates(scratch.Path, shape.All)) else None
-            let ways = upstreams shape ports |> List.filter (fun (link, _) -> link.From = Clients || not options.Namespaces)
-            let connections = List.init ((ways.Length + 3) / 4) (fun _ -> Ports.Take())
-            let listening = connections |> List.collect (fun block -> [ block.Base .. block.Base + 3 ]) |> List.truncate ways.Length
-            let! links = Links.Open(toxiproxy, List.map2 (fun (link, port) listen -> link, listen, port) ways listening)
+            let certificates = if options.Namespaces then Some(FleetCertificates(scratch.Path, topology.AllNodes)) else None
+            let routes = upstreams topology ports |> List.filter (fun (link, _) -> link.From = Clients || not options.Namespaces)
+            let proxyPorts = List.init ((routes.Length + 3) / 4) (fun _ -> Ports.Take())
+            let listenPorts = proxyPorts |> List.collect (fun block -> [ block.Base .. block.Base + 3 ]) |> List.truncate routes.Length
+            let! links = Links.Open(toxiproxy, List.map2 (fun (link, port) listen -> link, listen, port) routes listenPorts)
 
             let hosts =
-                [ for place in shape.All do
-                      let storage = if ownDisks then Own(new Ext4Disk(1024)) else Shared(new Scratch())
+                [ for node in topology.AllNodes do
+                      let storage = if hasDedicatedDisks then Dedicated(new Ext4Disk(1024)) else Shared(new TempDirectory())
                       let clock = clocks.Count
                       // Each node runs in a separate session, so that Ctrl-C reaches only the run.
-                      let own (start: NodeStart) = { start with Prefix = "setsid" :: start.Prefix }
-                      let start = start options ports links place (Host.Data storage) |> clocks.Give |> own
-                      let start = Option.fold (inNamespace place) start certificates
-                      let traced () = { start with Arguments = start.Arguments @ [ "--raft.trace-dir"; traces.Now place.Site ] }
-                      new Host(place, storage, traced, clock, journal) ]
+                      let detached (start: NodeStartInfo) = { start with Prefix = "setsid" :: start.Prefix }
+                      let start = start options ports links node (Host.DataDirectoryOf storage) |> clocks.Assign |> detached
+                      let start = Option.fold (inNamespace node) start certificates
 
-            return new Fleet(options, hosts, ports, connections, links, certificates, clocks, traces, scratch)
+                      let traced () =
+                          { start with
+                              Arguments = start.Arguments @ [ "--raft.trace-dir"; traces.Current node.Site ] }
+
+                      new Host(node, storage, traced, clock, journal) ]
+
+            return new Fleet(options, hosts, ports, proxyPorts, links, certificates, clocks, traces, scratch)
         }
 
-    member _.Shape = options.Shape
+    member _.Topology = options.Topology
     /// The changelog keeps this many revisions.
     member _.ChangelogRevisions = options.ChangelogRevisions
     member _.Links = links
@@ -159,16 +164,16 @@ type Fleet
     member _.ClientCertificates = certificates |> Option.map _.Client
     member _.Clocks = clocks
     member _.Hosts = hosts
-    member _.Host(place: Place) = hosts |> List.find (fun host -> host.Place = place)
-    member _.Site site = hosts |> List.filter (fun host -> host.Place.Site = site)
+    member _.Host(node: NodeId) = hosts |> List.find (fun host -> host.NodeId = node)
+    member _.Site site = hosts |> List.filter (fun host -> host.NodeId.Site = site)
     /// Whether nodes have separate disks with simulated power loss.
-    member _.HasOwnDisks = ownDisks
+    member _.HasDedicatedDisks = hasDedicatedDisks
     /// The node's own address, without faulty links: for checks and not for clients.
-    member _.Ports(place: Place) = ports[place]
+    member _.Ports(node: NodeId) = ports[node]
 
     /// A client of that address.
-    member fleet.Client(place: Place, table: string, timeout: TimeSpan) =
-        new Client(ports[place].Clients, table, timeout, ?certificates = fleet.ClientCertificates)
+    member fleet.Client(node: NodeId, table: string, timeout: TimeSpan) =
+        new Client(ports[node].Clients, table, timeout, ?certificates = fleet.ClientCertificates)
 
     /// The trace directories of a site: one for each time that it was created.
     member _.Traces site = traces.All site
@@ -180,16 +185,16 @@ type Fleet
     member _.PauseTraces site = traces.Pause site
 
     /// A path for a temporary file.
-    member _.Scratch name = scratch.Sub name
+    member _.TempPath name = scratch.PathOf name
 
     /// Waits until every node accepts writes; false, and a finding, if one does not. All faults must have ended.
-    member _.Ready() : Task<bool> =
+    member _.WaitForReady() : Task<bool> =
         task {
             for host in hosts do
                 host.Resume()
                 host.Start()
 
-            let! all = hosts |> List.map _.Ready() |> Task.WhenAll
+            let! all = hosts |> List.map _.WaitForReady() |> Task.WhenAll
             return Array.forall id all
         }
 
@@ -203,7 +208,7 @@ type Fleet
 
             (links :> IDisposable).Dispose()
 
-            for reservation in connections @ List.ofSeq ports.Values do
+            for reservation in proxyPorts @ List.ofSeq ports.Values do
                 (reservation :> IDisposable).Dispose()
 
             (scratch :> IDisposable).Dispose()

@@ -9,42 +9,42 @@ open Regatta.Testing.Nodes
 [<NoComparison; NoEquality>]
 type Storage =
     /// A separate file system with simulated power loss and limited size.
-    | Own of Ext4Disk
+    | Dedicated of Ext4Disk
     /// A directory, if the machine has no loop devices for us.
-    | Shared of Scratch
+    | Shared of TempDirectory
 
 /// A node: its process, which is started and stopped, and its disk and clock. Methods that change it must not run concurrently.
-type Host(place: Place, storage: Storage, start: unit -> NodeStart, clock: int, journal: Journal) =
-    static let patience = TimeSpan.FromSeconds 120.0
+type Host(nodeId: NodeId, storage: Storage, start: unit -> NodeStartInfo, clockIndex: int, journal: Journal) =
+    static let stopTimeout = TimeSpan.FromSeconds 120.0
     let mutable running: NodeProcess option = None
     let mutable isPaused = false
     /// A fault may end the process; the expected messages.
-    let mutable excuse: string option = None
+    let mutable expectedExit: string option = None
     let mutable isKnownReady = false
 
     let root =
         match storage with
-        | Own disk -> disk.Path
+        | Dedicated disk -> disk.Path
         | Shared scratch -> scratch.Path
 
     let data = Path.Combine(root, "data")
 
-    let isExcused (node: NodeProcess) =
-        excuse |> Option.exists (fun words -> node.Output.Contains(words, StringComparison.OrdinalIgnoreCase))
+    let isExitExpected (node: NodeProcess) =
+        expectedExit |> Option.exists (fun message -> node.Output.Contains(message, StringComparison.OrdinalIgnoreCase))
 
     /// Exit code of a process without a handler for SIGTERM. A node without any output has not installed one yet.
-    let hasNotBegun (node: NodeProcess) code = code = 128 + 15 && String.IsNullOrWhiteSpace node.Output
+    let endedBeforeStartup (node: NodeProcess) code = code = 128 + 15 && String.IsNullOrWhiteSpace node.Output
 
-    let noteReady () =
+    let markReady () =
         if not isKnownReady then
             isKnownReady <- true
-            journal.Node(place, "ready")
+            journal.RecordNodeEvent(nodeId, "ready")
 
-    let gone () =
+    let cleanUp () =
         match running with
         | Some node ->
-            for line in node.Mistakes do
-                journal.Finds $"{Place.name place} says that it has made a mistake: {line}"
+            for line in node.InternalErrors do
+                journal.AddFinding $"{NodeId.name nodeId} says that it has made a mistake: {line}"
 
             (node :> IDisposable).Dispose()
         | None -> ()
@@ -52,93 +52,93 @@ type Host(place: Place, storage: Storage, start: unit -> NodeStart, clock: int, 
         running <- None
         isPaused <- false
 
-    static member Data(storage: Storage) =
+    static member DataDirectoryOf(storage: Storage) =
         match storage with
-        | Own disk -> Path.Combine(disk.Path, "data")
-        | Shared scratch -> scratch.Sub "data"
+        | Dedicated disk -> Path.Combine(disk.Path, "data")
+        | Shared scratch -> scratch.PathOf "data"
 
-    member _.Place = place
-    member _.Name = Place.name place
+    member _.NodeId = nodeId
+    member _.Name = NodeId.name nodeId
     member _.Storage = storage
     member _.DataDirectory = data
     member _.Ballast = Ballast root
     /// Index of its clock in NodeClocks.
-    member _.Clock = clock
+    member _.ClockIndex = clockIndex
     member _.Process = running
-    member _.Runs = running |> Option.exists (fun node -> not node.HasExited)
+    member _.IsRunning = running |> Option.exists (fun node -> not node.HasExited)
 
     /// Until its next start the process may exit if it prints one of these texts.
-    member _.MayEnd(saying: string) = excuse <- Some saying
+    member _.AllowExit(message: string) = expectedExit <- Some message
 
     /// Whether it was ready since its start.
-    member _.Serves() = if running.IsSome then noteReady ()
+    member _.MarkReady() = if running.IsSome then markReady ()
 
     /// An exit without a fault that explains it is a finding.
-    member host.Look() =
+    member host.CheckExit() =
         match running with
         | Some node when node.HasExited ->
             let last = node.Output.TrimEnd().Split('\n') |> Array.tryLast |> Option.defaultValue ""
-            journal.Node(place, $"ended by itself: {last.Trim()}")
+            journal.RecordNodeEvent(nodeId, $"ended by itself: {last.Trim()}")
 
-            if not (isExcused node) then
-                let why =
-                    match excuse with
-                    | Some words -> $"did not say \"{words}\""
+            if not (isExitExpected node) then
+                let reason =
+                    match expectedExit with
+                    | Some message -> $"did not say \"{message}\""
                     | None -> "nothing had been done to it that ends nodes"
 
-                journal.Finds $"{host.Name} ended by itself, and {why}. It printed last:\n{node.Output}"
+                journal.AddFinding $"{host.Name} ended by itself, and {reason}. It printed last:\n{node.Output}"
 
-            gone ()
+            cleanUp ()
         | _ -> ()
 
     /// Starts the process if it does not run. Does not wait.
     member host.Start() =
-        host.Look()
+        host.CheckExit()
 
         if running.IsNone then
             running <- Some(NodeProcess.Start(start ()))
-            excuse <- None
+            expectedExit <- None
             isKnownReady <- false
-            journal.Node(place, "started")
+            journal.RecordNodeEvent(nodeId, "started")
 
     /// Sends SIGKILL if the process is running.
     member host.Kill() =
         task {
-            host.Look()
+            host.CheckExit()
 
             match running with
             | Some node ->
                 do! node.Kill()
-                journal.Node(place, "killed")
-                gone ()
+                journal.RecordNodeEvent(nodeId, "killed")
+                cleanUp ()
             | None -> ()
         }
 
     /// Sends SIGTERM; the process must exit in time.
     member host.Terminate() =
         task {
-            host.Look()
+            host.CheckExit()
 
             match running with
             | Some node ->
-                let! code = node.Terminate patience
-                journal.Node(place, $"ended with exit code {code} when it was asked to")
+                let! code = node.Terminate stopTimeout
+                journal.RecordNodeEvent(nodeId, $"ended with exit code {code} when it was asked to")
 
-                if code <> 0 && not (isExcused node || hasNotBegun node code) then
-                    journal.Finds $"{host.Name} ended with exit code {code} when it was asked to end. It printed last:\n{node.Output}"
+                if code <> 0 && not (isExitExpected node || endedBeforeStartup node code) then
+                    journal.AddFinding $"{host.Name} ended with exit code {code} when it was asked to end. It printed last:\n{node.Output}"
 
-                gone ()
+                cleanUp ()
             | None -> ()
         }
 
     member host.Pause() =
-        host.Look()
+        host.CheckExit()
 
         match running with
         | Some node when not isPaused ->
             node.Pause()
             isPaused <- true
-            journal.Node(place, "stopped")
+            journal.RecordNodeEvent(nodeId, "stopped")
         | _ -> ()
 
     member _.Resume() =
@@ -146,24 +146,24 @@ type Host(place: Place, storage: Storage, start: unit -> NodeStart, clock: int, 
         | Some node when isPaused ->
             node.Resume()
             isPaused <- false
-            journal.Node(place, "goes on")
+            journal.RecordNodeEvent(nodeId, "goes on")
         | _ -> ()
 
     /// Waits until the process has exited; false after the timeout.
-    member host.Ends(limit: TimeSpan) : Task<bool> =
+    member host.WaitForExit(timeout: TimeSpan) : Task<bool> =
         task {
-            let until = journal.Clock.Seconds + limit.TotalSeconds
+            let deadline = journal.Clock.Seconds + timeout.TotalSeconds
 
-            while host.Runs && journal.Clock.Seconds < until do
+            while host.IsRunning && journal.Clock.Seconds < deadline do
                 do! Task.Delay(TimeSpan.FromMilliseconds 20.0, TimeProvider.System)
 
-            let ended = not host.Runs
-            host.Look()
+            let ended = not host.IsRunning
+            host.CheckExit()
             return ended
         }
 
     /// Waits until all its tables accept writes. If the process exits or the timeout passes, that is a finding.
-    member host.Ready() : Task<bool> =
+    member host.WaitForReady() : Task<bool> =
         task {
             host.Start()
 
@@ -171,28 +171,27 @@ type Host(place: Place, storage: Storage, start: unit -> NodeStart, clock: int, 
             | None -> return false
             | Some node ->
                 try
-                    match! node.Settled(fun _ -> false) with
+                    match! node.WaitForStartup(fun _ -> false) with
                     | Ready ->
-                        noteReady ()
+                        markReady ()
                         return true
                     | NotReady _
                     | Ended ->
-                        let again = isExcused node
-                        host.Look()
+                        let shouldRetry = isExitExpected node
+                        host.CheckExit()
                         // All its faults have ended: from now on an exit is a finding.
-                        if again then return! host.Ready() else return false
+                        if shouldRetry then return! host.WaitForReady() else return false
                 with e ->
-                    journal.Finds $"{host.Name} did not get ready: {e.Message}"
+                    journal.AddFinding $"{host.Name} did not get ready: {e.Message}"
                     return false
         }
 
-    /// An empty disk.
     member _.Wipe() = if Directory.Exists data then Directory.Delete(data, true)
 
     interface IDisposable with
         member _.Dispose() =
-            gone ()
+            cleanUp ()
 
             match storage with
-            | Own disk -> (disk :> IDisposable).Dispose()
+            | Dedicated disk -> (disk :> IDisposable).Dispose()
             | Shared scratch -> (scratch :> IDisposable).Dispose()

@@ -7,32 +7,32 @@ open System.Threading.Tasks
 open Regatta.Toxiproxy
 
 /// The users of a link to a node.
-type From =
+type LinkSource =
     | Clients
     /// Other nodes of the same site: Raft's messages, snapshots and other calls between nodes.
-    | Node of Place
+    | Node of NodeId
     /// A follower site's requests: replication, probes, snapshots and forwarded writes.
-    | Follower of Place
+    | Follower of NodeId
     /// All other sites, if they know the node by one address.
     | OtherSites
 
 /// A link to one node, with its own proxy.
-type Link = { From: From; To: Place }
+type Link = { From: LinkSource; To: NodeId }
 
 module Link =
     let name link =
         let from =
             match link.From with
             | Clients -> "clients"
-            | Node place -> Place.name place
-            | Follower place -> Place.name place
+            | Node node -> NodeId.name node
+            | Follower node -> NodeId.name node
             | OtherSites -> "sites"
 
-        $"{from}>{Place.name link.To}"
+        $"{from}>{NodeId.name link.To}"
 
 /// All links of a run and their faults, on a Toxiproxy server. Thread-safe.
 type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, int>, canReset: bool) =
-    static let must what (call: Task<Result<'a, ToxiproxyError>>) =
+    static let orFail what (call: Task<Result<'a, ToxiproxyError>>) =
         task {
             match! call with
             | Ok value -> return value
@@ -43,7 +43,7 @@ type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, 
     static let hasResetPeer (client: ToxiproxyClient) =
         task {
             let probe: NewProxy = { Name = "probe"; Listen = "127.0.0.1:0"; Upstream = "127.0.0.1:1"; Enabled = false }
-            let! _ = must "make a proxy" (client.CreateProxyAsync(probe, CancellationToken.None))
+            let! _ = orFail "make a proxy" (client.CreateProxyAsync(probe, CancellationToken.None))
 
             match! client.AddToxicAsync(probe.Name, NewToxic.on Upstream (Toxic.ResetPeer 0L), CancellationToken.None) with
             | Ok _ -> return true
@@ -51,8 +51,8 @@ type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, 
             | Error error -> return failwith $"Toxiproxy refused to add a toxic: {error.Status} {error.Message}"
         }
 
-    let mutable toxics = 0
-    let changing = new SemaphoreSlim(1, 1)
+    let mutable toxicCount = 0
+    let gate = new SemaphoreSlim(1, 1)
     let cuts = Collections.Generic.Dictionary<Link, int>()
 
     let cutsOf link =
@@ -67,11 +67,11 @@ type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, 
         task {
             let http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
             let client = ToxiproxyClient(http, server)
-            do! must "reset" (client.ResetAsync CancellationToken.None)
-            let! before = must "list proxies" (client.ProxiesAsync CancellationToken.None)
+            do! orFail "reset" (client.ResetAsync CancellationToken.None)
+            let! existing = orFail "list proxies" (client.ProxiesAsync CancellationToken.None)
 
-            for old in before.Keys do
-                do! must $"delete {old}" (client.DeleteProxyAsync(old, CancellationToken.None))
+            for old in existing.Keys do
+                do! orFail $"delete {old}" (client.DeleteProxyAsync(old, CancellationToken.None))
 
             for link, listen, port in upstreams do
                 let proxy: NewProxy =
@@ -80,7 +80,7 @@ type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, 
                       Upstream = $"127.0.0.1:{port}"
                       Enabled = true }
 
-                let! _ = must $"make {proxy.Name}" (client.CreateProxyAsync(proxy, CancellationToken.None))
+                let! _ = orFail $"make {proxy.Name}" (client.CreateProxyAsync(proxy, CancellationToken.None))
                 ()
 
             let! canReset = hasResetPeer client
@@ -98,44 +98,44 @@ type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, 
     /// Closes all connections and refuses new ones. A link that is cut twice must be restored twice.
     member _.Cut(link: Link) =
         task {
-            do! changing.WaitAsync()
+            do! gate.WaitAsync()
 
             try
                 cuts[link] <- 1 + cutsOf link
 
                 if cuts[link] = 1 then
-                    let! _ = must "disable a proxy" (client.UpdateProxyAsync(Link.name link, ProxyChange.disable, CancellationToken.None))
+                    let! _ = orFail "disable a proxy" (client.UpdateProxyAsync(Link.name link, ProxyChange.disable, CancellationToken.None))
                     ()
             finally
-                changing.Release() |> ignore
+                gate.Release() |> ignore
         }
 
-    member _.Mend(link: Link) =
+    member _.Restore(link: Link) =
         task {
-            do! changing.WaitAsync()
+            do! gate.WaitAsync()
 
             try
                 cuts[link] <- cuts[link] - 1
 
                 if cuts[link] = 0 then
-                    let! _ = must "enable a proxy" (client.UpdateProxyAsync(Link.name link, ProxyChange.enable, CancellationToken.None))
+                    let! _ = orFail "enable a proxy" (client.UpdateProxyAsync(Link.name link, ProxyChange.enable, CancellationToken.None))
                     ()
             finally
-                changing.Release() |> ignore
+                gate.Release() |> ignore
         }
 
     /// Adds a toxic; returns the function that removes it.
-    member _.Poison(link: Link, stream: Stream, toxic: Toxic, toxicity: float) =
+    member _.AddToxic(link: Link, stream: Stream, toxic: Toxic, toxicity: float) =
         task {
-            let name = $"toxic-{Interlocked.Increment &toxics}"
+            let name = $"toxic-{Interlocked.Increment &toxicCount}"
 
             let added: NewToxic = { Name = Some name; Toxic = toxic; Stream = stream; Toxicity = float32 toxicity }
 
-            let! _ = must "add a toxic" (client.AddToxicAsync(Link.name link, added, CancellationToken.None))
-            return fun () -> must "remove a toxic" (client.RemoveToxicAsync(Link.name link, name, CancellationToken.None))
+            let! _ = orFail "add a toxic" (client.AddToxicAsync(Link.name link, added, CancellationToken.None))
+            return fun () -> orFail "remove a toxic" (client.RemoveToxicAsync(Link.name link, name, CancellationToken.None))
         }
 
     interface IDisposable with
         member _.Dispose() =
-            changing.Dispose()
+            gate.Dispose()
             http.Dispose()

@@ -10,7 +10,7 @@ open System.Threading.Tasks
 open Regatta.Testing
 open Regatta.Toxiproxy
 
-let private answers (http: HttpClient) (url: Uri) =
+let private responds (http: HttpClient) (url: Uri) =
     task {
         try
             use! reply = http.GetAsync(Uri(url, "/version"))
@@ -29,15 +29,15 @@ let private withProcess (program: string) (seed: int) (log: string) (body: Uri -
         use server = Process.Start("sh", [ "-c"; "exec setsid \"$@\" >\"$0\" 2>&1"; log ] @ command)
 
         try
-            let waited = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let mutable isUp = false
 
             while not isUp do
-                if server.HasExited || waited.Elapsed > TimeSpan.FromMinutes 1.0 then
+                if server.HasExited || stopwatch.Elapsed > TimeSpan.FromMinutes 1.0 then
                     failwith $"{program} did not start: {File.ReadAllText log}"
 
                 do! Task.Delay 20
-                let! answered = answers http url
+                let! answered = responds http url
                 isUp <- answered
 
             return! body url

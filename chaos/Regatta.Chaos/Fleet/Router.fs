@@ -13,7 +13,7 @@ type PacketRule =
 
 /// The sandbox's network namespace as router and name server, with a further namespace for each node. All of it ends with the sandbox.
 module Router =
-    let private ownAddress = "10.77.255.1"
+    let private routerAddress = "10.77.255.1"
 
     /// No host has this address.
     let deadAddress = "10.77.255.2"
@@ -24,72 +24,72 @@ module Router =
     /// The port of a name server that adds the dead address to each answer.
     let deadAddressDnsPort = 5302
 
-    let address (place: Place) = $"10.77.{place.Site}.{place.Node + 1}"
-    let hostName (place: Place) = $"{Place.name place}.regatta.test"
+    let address (nodeId: NodeId) = $"10.77.{nodeId.Site}.{nodeId.Node + 1}"
+    let hostName (nodeId: NodeId) = $"{NodeId.name nodeId}.regatta.test"
 
     let private file (name: string) = Path.Combine(Path.GetTempPath(), name)
-    let private namespaceOf place = file $"net-{Place.name place}"
-    let private run command (arguments: string list) = Machine.must command arguments |> ignore
+    let private namespaceOf nodeId = file $"net-{NodeId.name nodeId}"
+    let private run command (arguments: string list) = Machine.runOrFail command arguments |> ignore
     let private words (line: string) = List.ofArray (line.Split ' ')
-    let private nft (commands: string list) = Machine.must "nft" [ String.concat "; " commands ]
+    let private nft (commands: string list) = Machine.runOrFail "nft" [ String.concat "; " commands ]
 
     /// The prefix of a command that runs in a node's namespace.
-    let enter (place: Place) = [ "nsenter"; $"--net={namespaceOf place}" ]
+    let enter (nodeId: NodeId) = [ "nsenter"; $"--net={namespaceOf nodeId}" ]
 
-    let private connect (place: Place) =
-        let link = $"node{place.Site}-{place.Node}"
-        File.WriteAllText(namespaceOf place, "")
-        run "unshare" [ $"--net={namespaceOf place}"; "true" ]
-        run "ip" (words $"link add {link} up type veth peer name eth0 netns" @ [ namespaceOf place ])
-        run "ip" (words $"route add {address place} dev {link}")
+    let private connect (nodeId: NodeId) =
+        let link = $"node{nodeId.Site}-{nodeId.Node}"
+        File.WriteAllText(namespaceOf nodeId, "")
+        run "unshare" [ $"--net={namespaceOf nodeId}"; "true" ]
+        run "ip" (words $"link add {link} up type veth peer name eth0 netns" @ [ namespaceOf nodeId ])
+        run "ip" (words $"route add {address nodeId} dev {link}")
 
-        let inside command = run "env" (enter place @ words command)
+        let inside command = run "env" (enter nodeId @ words command)
         inside "ip link set lo up"
         // Without segmentation offload, rules see the packets that a wire would carry.
         inside "ip link set eth0 gso_max_segs 1 up"
-        inside $"ip address add {address place}/32 dev eth0"
-        inside $"ip route add default via {ownAddress} dev eth0 onlink"
+        inside $"ip address add {address nodeId}/32 dev eth0"
+        inside $"ip route add default via {routerAddress} dev eth0 onlink"
 
     /// Clients, checks and Prometheus find each node at its ports on 127.0.0.1, as they do without namespaces.
-    let private forward (ports: Map<Place, Ports>) =
+    let private forward (ports: Map<NodeId, Ports>) =
         [ "add table ip ports"
           "add chain ip ports outgoing { type nat hook output priority 0; }"
           "add chain ip ports leaving { type nat hook postrouting priority 0; }"
-          $"add rule ip ports leaving ip saddr 127.0.0.1 ip daddr 10.77.0.0/16 snat to {ownAddress}"
-          for KeyValue(place, node) in ports do
-              $"add rule ip ports outgoing ip daddr 127.0.0.1 tcp dport {node.Base}-{node.Rest} dnat to {address place}" ]
+          $"add rule ip ports leaving ip saddr 127.0.0.1 ip daddr 10.77.0.0/16 snat to {routerAddress}"
+          for KeyValue(nodeId, node) in ports do
+              $"add rule ip ports outgoing ip daddr 127.0.0.1 tcp dport {node.Base}-{node.Rest} dnat to {address nodeId}" ]
         |> nft
         |> ignore
 
-    let private serveNames (port: int) (records: (Place * string) list) =
+    let private startDns (port: int) (records: (NodeId * string) list) =
         let options = words $"--port={port} --conf-file=/dev/null --pid-file --no-resolv --no-hosts --local=/#/"
-        run "dnsmasq" (options @ [ for place, answer in records -> $"--host-record={hostName place},{answer}" ])
+        run "dnsmasq" (options @ [ for nodeId, ip in records -> $"--host-record={hostName nodeId},{ip}" ])
 
     /// Hides a file of /etc, in the sandbox only.
-    let private cover (name: string) (text: string) =
+    let private overrideEtcFile (name: string) (text: string) =
         File.WriteAllText(file name, text + "\n")
         run "mount" [ "--bind"; file name; $"/etc/{name}" ]
 
     /// Call it once.
-    let start (ports: Map<Place, Ports>) =
+    let start (ports: Map<NodeId, Ports>) =
         if not Sandbox.isInside then invalidOp "outside the sandbox, the router would change the machine's network"
         File.WriteAllText("/proc/sys/net/ipv4/ip_forward", "1")
         File.WriteAllText("/proc/sys/net/ipv4/conf/all/route_localnet", "1")
-        run "ip" (words $"address add {ownAddress}/32 dev lo")
+        run "ip" (words $"address add {routerAddress}/32 dev lo")
         Seq.iter connect ports.Keys
         forward ports
-        let records = [ for place in ports.Keys -> place, address place ]
-        serveNames 53 records
-        serveNames emptyDnsPort []
-        serveNames deadAddressDnsPort ([ for place in ports.Keys -> place, deadAddress ] @ records)
-        cover "resolv.conf" $"nameserver {ownAddress}"
-        cover "nsswitch.conf" "hosts: files dns"
+        let records = [ for nodeId in ports.Keys -> nodeId, address nodeId ]
+        startDns 53 records
+        startDns emptyDnsPort []
+        startDns deadAddressDnsPort ([ for nodeId in ports.Keys -> nodeId, deadAddress ] @ records)
+        overrideEtcFile "resolv.conf" $"nameserver {routerAddress}"
+        overrideEtcFile "nsswitch.conf" "hosts: files dns"
 
-    let private tables = ref 0
+    let private tableCount = ref 0
 
     /// Applies rules, all at once. The result removes them, and returns the sum of their counters of packets. Thread-safe.
     let apply (rules: PacketRule list) : unit -> int64 =
-        let table = $"ip fault{Interlocked.Increment &tables.contents}"
+        let table = $"ip fault{Interlocked.Increment &tableCount.contents}"
 
         [ $"add table {table}"
           $"add chain {table} filtering {{ type filter hook prerouting priority -150; }}"
@@ -104,7 +104,7 @@ module Router =
         fun () ->
             let listed = nft [ $"list table {table}" ]
             nft [ $"delete table {table}" ] |> ignore
-            Regex.Matches(listed, @"counter packets (\d+)") |> Seq.sumBy (fun found -> int64 found.Groups[1].Value)
+            Regex.Matches(listed, @"counter packets (\d+)") |> Seq.sumBy (fun m -> int64 m.Groups[1].Value)
 
     /// The statement that sends a DNS query to another port of the router.
-    let toDnsPort (port: int) = $"dnat to {ownAddress}:{port}"
+    let toDnsPort (port: int) = $"dnat to {routerAddress}:{port}"

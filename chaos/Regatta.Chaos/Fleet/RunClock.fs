@@ -4,9 +4,9 @@ open System.Diagnostics
 
 /// The time since a run began, by the machine's monotonic clock, which all clients share. Thread-safe.
 type RunClock() =
-    let since = Stopwatch.StartNew()
+    let stopwatch = Stopwatch.StartNew()
 
     /// In microseconds.
-    member _.Now = since.Elapsed.Ticks / 10L
+    member _.Now = stopwatch.Elapsed.Ticks / 10L
 
-    member _.Seconds = since.Elapsed.TotalSeconds
+    member _.Seconds = stopwatch.Elapsed.TotalSeconds

@@ -8,10 +8,10 @@ open System.IO
 open System.Threading
 open Regatta.Testing.Nodes
 
-let private marker = "REGATTA_TEST_SANDBOX"
-let private commands = [ "unshare"; "nsenter"; "ip"; "nft"; "dnsmasq" ]
+let private markerVariable = "REGATTA_TEST_SANDBOX"
+let private requiredCommands = [ "unshare"; "nsenter"; "ip"; "nft"; "dnsmasq" ]
 
-let isInside = Environment.ProcessId = 1 && Environment.GetEnvironmentVariable marker = "1"
+let isInside = Environment.ProcessId = 1 && Environment.GetEnvironmentVariable markerVariable = "1"
 
 /// The shell outlives a kill of either process, and removes the files. libfaketime names its files in /dev/shm after process ids, which
 /// are not unique across namespaces.
@@ -23,7 +23,7 @@ let private script =
 let private restartInside (regatta: string) (stop: CancellationToken) =
     let arguments = [ "--wait"; "sh"; "-c"; script; "sh"; "dotnet"; yield! Environment.GetCommandLineArgs() ]
     let start = ProcessStartInfo("setsid", arguments, RedirectStandardInput = true)
-    start.Environment[marker] <- "1"
+    start.Environment[markerVariable] <- "1"
     start.Environment["TMPDIR"] <- Directory.CreateTempSubdirectory("regatta-chaos-").FullName
     start.Environment["REGATTA_TEST_COMMAND"] <- regatta
     use inner = nonNull (Process.Start start)
@@ -32,7 +32,7 @@ let private restartInside (regatta: string) (stop: CancellationToken) =
     inner.ExitCode
 
 /// A line from the outer process asks for an orderly end. The end of the input means that it was killed.
-let private followOuter (stop: CancellationTokenSource) =
+let private watchParent (stop: CancellationTokenSource) =
     while not (isNull (Console.In.ReadLine())) do
         stop.Cancel()
 
@@ -41,10 +41,10 @@ let private followOuter (stop: CancellationTokenSource) =
 /// Inside the sandbox, runs `body`. Outside, repeats the command line inside, with `regatta` as the nodes' program. Returns the exit code.
 let run (regatta: string) (stop: CancellationTokenSource) (body: unit -> int) =
     if isInside then
-        Thread((fun () -> followOuter stop), IsBackground = true).Start()
+        Thread((fun () -> watchParent stop), IsBackground = true).Start()
         body ()
-    elif Machine.isRoot && List.forall Machine.isThere commands then
+    elif Machine.isRoot && List.forall Machine.isInstalled requiredCommands then
         restartInside regatta stop.Token
     else
-        Console.Error.WriteLine $"""--namespaces needs root and {String.concat ", " commands}; run `tests/run install --long`"""
+        Console.Error.WriteLine $"""--namespaces needs root and {String.concat ", " requiredCommands}; run `tests/run install --long`"""
         2

@@ -6,27 +6,27 @@ open Regatta.Spec
 
 /// The expected state of a table after the last answered call.
 type ExpectedTable =
-    | There of atLeast: Revision
-    | Gone
+    | Present of atLeast: Revision
+    | Absent
     /// A call has an unknown outcome.
-    | Unsure
+    | Indeterminate
 
 /// The tables that are created and deleted during a run. Thread-safe.
 type TemporaryTables() =
-    let mutable number = 0
-    let temporary = ConcurrentDictionary<string, ExpectedTable>()
+    let mutable counter = 0
+    let expectations = ConcurrentDictionary<string, ExpectedTable>()
 
-    /// A new name.
-    member _.Next() = $"temporary-{Interlocked.Increment &number}"
+    member _.NextName() = $"temporary-{Interlocked.Increment &counter}"
 
     /// Not thread-safe: each table has one caller at a time.
-    member _.Note(name: string, expected: ExpectedTable) = temporary[name] <- expected
+    member _.Expect(name: string, expected: ExpectedTable) = expectations[name] <- expected
 
     /// Compares the existing tables and their revisions with the expected ones; returns an error message for each difference.
-    member _.Contradictions(tables: Map<string, Revision>) =
-        [ for KeyValue(name, expected) in temporary do
+    member _.FindMismatches(tables: Map<string, Revision>) =
+        [ for KeyValue(name, expected) in expectations do
               match expected, Map.tryFind name tables with
-              | There least, None -> $"table {name} was created, with {least} acknowledged writes, and is not there"
-              | There least, Some revision when revision < least -> $"table {name} has revision {revision}, and {least} was acknowledged"
-              | Gone, Some _ -> $"table {name} was deleted, and is there"
-              | (There _ | Gone | Unsure), _ -> () ]
+              | Present minRevision, None -> $"table {name} was created, with {minRevision} acknowledged writes, and is not there"
+              | Present minRevision, Some revision when revision < minRevision ->
+                  $"table {name} has revision {revision}, and {minRevision} was acknowledged"
+              | Absent, Some _ -> $"table {name} was deleted, and is there"
+              | (Present _ | Absent | Indeterminate), _ -> () ]

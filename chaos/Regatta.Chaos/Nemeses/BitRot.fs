@@ -17,47 +17,43 @@ let private repair (context: FaultContext) (host: Host) (file: FileInfo) =
 
         while File.Exists file.FullName && context.Journal.Clock.Seconds < deadline do
             host.Start()
-            host.MayEnd "The files of this table are damaged"
-            let! _ = host.Ends(TimeSpan.FromMilliseconds 200.0)
+            host.AllowExit "The files of this table are damaged"
+            let! _ = host.WaitForExit(TimeSpan.FromMilliseconds 200.0)
             ()
 
         if File.Exists file.FullName then
-            context.Journal.Finds $"{host.Name} has kept the damaged {file.FullName} for two minutes"
+            context.Journal.AddFinding $"{host.Name} has kept the damaged {file.FullName} for two minutes"
 
-        let! _ = host.Ready()
+        let! _ = host.WaitForReady()
         // A node that was far behind replaces the table anyway.
-        return
-            if Disks.repairRecords host |> Array.isEmpty then
-                NotInflicted "the file was not needed"
-            else
-                Inflicted "it was repaired"
+        return if Disks.repairRecords host |> Array.isEmpty then NotInjected "the file was not needed" else Injected "it was repaired"
     }
 
-let private rot (context: FaultContext) =
+let private corrupt (context: FaultContext) =
     task {
-        let! host = Disks.ofReadySite context
+        let! host = Disks.pickReadyHost context
         // A clean stop flushes the tables.
         do! host.Terminate()
 
         match largestTableFile host with
         | None ->
             host.Start()
-            return Disks.nothing host "its tables were too small"
+            return Disks.notInjected host "its tables were too small"
         | Some file ->
-            Disks.flip context.Draw file file.Length
+            Disks.flipBit context.Rng file file.Length
             Disks.repairRecords host |> Array.iter File.Delete
             // Makes a scrub due.
             File.Delete(Path.Combine(host.DataDirectory, "scrub.json"))
 
             return
                 { Target = $"{Path.GetRelativePath(host.DataDirectory, file.FullName)} of {host.Name}"
-                  Lasts = TimeSpan.Zero
+                  HoldTime = TimeSpan.Zero
                   Heal = fun () -> repair context host file }
     }
 
 let all =
     [ { Name = "bit-rot"
-        What = "a bit of a table's file is flipped while its node is down; the node must replace the table"
+        Description = "a bit of a table's file is flipped while its node is down; the node must replace the table"
         Lane = Nodes
-        Obstacle = Nemesis.needsThree
-        Inflict = rot } ]
+        SkipReason = Nemesis.needsThreeNodes
+        Inject = corrupt } ]

@@ -6,12 +6,12 @@ open System.IO
 open System.Threading.Tasks
 open Regatta.Testing.Nodes
 
-let private copy (source: string) (target: string) = Machine.must "cp" [ "-a"; source; target ] |> ignore
+let private copy (source: string) (target: string) = Machine.runOrFail "cp" [ "-a"; source; target ] |> ignore
 
 /// Copies the directories of stopped nodes; returns the function that restores them.
-let private keep (context: FaultContext) (hosts: Host list) =
+let private backUp (context: FaultContext) (hosts: Host list) =
     let copies =
-        hosts |> List.map (fun host -> host, context.Fleet.Scratch $"copy-{context.Journal.Clock.Now}-{host.Place.Node}")
+        hosts |> List.map (fun host -> host, context.Fleet.TempPath $"copy-{context.Journal.Clock.Now}-{host.NodeId.Node}")
 
     for host, path in copies do
         copy host.DataDirectory path
@@ -22,9 +22,9 @@ let private keep (context: FaultContext) (hosts: Host list) =
             copy path host.DataDirectory
             Directory.Delete(path, true)
 
-let private ready (hosts: Host list) =
+let private waitForReady (hosts: Host list) =
     task {
-        let! all = hosts |> List.map _.Ready() |> Task.WhenAll
+        let! all = hosts |> List.map _.WaitForReady() |> Task.WhenAll
         return Array.forall id all
     }
 
@@ -38,33 +38,33 @@ let private terminate (hosts: Host list) =
 let private restoreOne (context: FaultContext) =
     task {
         let site = context.Fleet.Site(Nemesis.anySite context)
-        let! _ = ready site
-        let host = Nemesis.one context.Draw site
+        let! _ = waitForReady site
+        let host = Nemesis.pick context.Rng site
         do! host.Terminate()
-        let putBack = keep context [ host ]
-        let! _ = host.Ready()
+        let restore = backUp context [ host ]
+        let! _ = host.WaitForReady()
 
         return
             { Target = host.Name
-              Lasts = Nemesis.between context.Draw 1.0 5.0
+              HoldTime = Nemesis.randomDuration context.Rng 1.0 5.0
               Heal =
                 fun () ->
                     task {
-                        let! _ = ready site
+                        let! _ = waitForReady site
                         do! host.Kill()
-                        putBack ()
-                        let! isReady = host.Ready()
-                        return Inflicted(if isReady then "it came back by itself" else "it did not come back")
+                        restore ()
+                        let! isReady = host.WaitForReady()
+                        return Injected(if isReady then "it came back by itself" else "it did not come back")
                     } }
     }
 
 /// Whether all nodes have the same content at one revision. A node that is still replacing its state does not serve the table, and is waited for.
-let private agree (context: FaultContext) (hosts: Host list) =
+let private hashesMatch (context: FaultContext) (hosts: Host list) =
     task {
-        use client = context.Fleet.Client(hosts.Head.Place, context.Table, TimeSpan.FromSeconds 60.0)
+        use client = context.Fleet.Client(hosts.Head.NodeId, context.Table, TimeSpan.FromSeconds 60.0)
 
         let! distinct =
-            Patience.until context.Journal $"hashes of all nodes of the {Place.siteName hosts.Head.Place.Site} site" (fun () ->
+            Wait.until context.Journal $"hashes of all nodes of the {NodeId.siteName hosts.Head.NodeId.Site} site" (fun () ->
                 task {
                     let! reply = client.Hashes()
                     let isComplete = reply.Nodes.Count = hosts.Length && reply.Nodes |> Seq.forall (fun node -> node.Error = "")
@@ -83,32 +83,32 @@ let private agree (context: FaultContext) (hosts: Host list) =
 /// leader site has everything.
 let private restoreMajority (context: FaultContext) =
     task {
-        let number = Nemesis.one context.Draw context.Fleet.Shape.Followers
+        let number = Nemesis.pick context.Rng context.Fleet.Topology.Followers
         let site = context.Fleet.Site number
-        let! _ = ready site
+        let! _ = waitForReady site
         do! terminate site
-        let newer = Nemesis.one context.Draw site
+        let newer = Nemesis.pick context.Rng site
         let older = site |> List.except [ newer ]
-        let putBack = keep context older
-        let! _ = ready site
+        let restore = backUp context older
+        let! _ = waitForReady site
 
         return
-            { Target = $"the {Place.siteName number} site"
-              Lasts = Nemesis.between context.Draw 2.0 6.0
+            { Target = $"the {NodeId.siteName number} site"
+              HoldTime = Nemesis.randomDuration context.Rng 2.0 6.0
               Heal =
                 fun () ->
                     task {
                         do! terminate site
-                        putBack ()
+                        restore ()
                         // The specification does not cover restored copies of disks, so traces are not checked.
                         context.Fleet.PauseTraces number
-                        let! _ = ready older
-                        let! isReady = ready site
-                        let! isEqual = agree context site
+                        let! _ = waitForReady older
+                        let! isReady = waitForReady site
+                        let! isEqual = hashesMatch context site
 
                         if not isEqual then
-                            context.Journal.Finds
-                                $"the nodes of the {Place.siteName number} site differ after older copies were put back on a majority"
+                            context.Journal.AddFinding
+                                $"the nodes of the {NodeId.siteName number} site differ after older copies were put back on a majority"
 
                         // From here on the site has a new history, so its traces can be checked again.
                         do! terminate site
@@ -117,17 +117,22 @@ let private restoreMajority (context: FaultContext) =
                             host.Wipe()
 
                         context.Fleet.BeginTraces number
-                        let! _ = ready site
-                        return Inflicted(if isReady && isEqual then "all nodes ended equal" else "they did not end equal")
+                        let! _ = waitForReady site
+                        return Injected(if isReady && isEqual then "all nodes ended equal" else "they did not end equal")
                     } }
     }
 
-let private fault name what obstacle inflict = { Name = name; What = what; Lane = Nodes; Obstacle = obstacle; Inflict = inflict }
+let private fault name description skipReason inject =
+    { Name = name
+      Description = description
+      Lane = Nodes
+      SkipReason = skipReason
+      Inject = inject }
 
 let all =
-    [ fault "restored-disk" "an older copy of a node's data directory is restored" Nemesis.needsThree restoreOne
+    [ fault "restored-disk" "an older copy of a node's data directory is restored" Nemesis.needsThreeNodes restoreOne
       fault
           "restored-majority"
           "older copies are restored on a majority of a follower site's nodes, which then meet a node with newer data"
-          (fun fleet -> Nemesis.needsThree fleet |> Option.orElse (Nemesis.needsFollowers fleet))
+          (fun fleet -> Nemesis.needsThreeNodes fleet |> Option.orElse (Nemesis.needsFollowers fleet))
           restoreMajority ]

@@ -8,117 +8,126 @@ open Regatta.Testing.Nodes
 
 let private megabyte = 1024L * 1024L
 
-let private fault name what obstacle inflict = { Name = name; What = what; Lane = Nodes; Obstacle = obstacle; Inflict = inflict }
+let private fault name description skipReason inject =
+    { Name = name
+      Description = description
+      Lane = Nodes
+      SkipReason = skipReason
+      Inject = inject }
 
-let nothing (host: Host) why = { Target = host.Name; Lasts = TimeSpan.Zero; Heal = Nemesis.over (NotInflicted why) }
+let notInjected (host: Host) reason =
+    { Target = host.Name
+      HoldTime = TimeSpan.Zero
+      Heal = Nemesis.noHeal (NotInjected reason) }
 
-let private withSyncs (fault: SyncFault) (context: FaultContext) (over: Host -> FaultySyncs -> ActiveFault) =
+let private withSyncs (fault: SyncFault) (context: FaultContext) (toFault: Host -> FaultySyncs -> ActiveFault) =
     task {
         let host = Nemesis.anyHost context
         host.Start()
 
         match host.Process with
-        | None -> return nothing host "it did not run"
+        | None -> return notInjected host "it did not run"
         | Some node ->
-            let log = context.Fleet.Scratch $"strace-{context.Journal.Clock.Now}"
+            let log = context.Fleet.TempPath $"strace-{context.Journal.Clock.Now}"
 
             try
                 let syncs = FaultySyncs.Attach(fault, node.Id, log)
                 do! syncs.Attached
-                return over host syncs
+                return toFault host syncs
             with _ when node.HasExited ->
-                return nothing host "it did not run"
+                return notInjected host "it did not run"
     }
 
 /// Drop the kernel's dirty pages after a failed sync, so that they are not written later.
-let private loseWhatFailed (host: Host) =
+let private dropDirtyPages (host: Host) =
     match host.Storage with
-    | Own disk ->
+    | Dedicated disk ->
         disk.CutPower()
         disk.Restore()
     | Shared _ -> ()
 
-let private failing (context: FaultContext) =
+let private failSyncs (context: FaultContext) =
     withSyncs FailsWithEio context (fun host syncs ->
-        host.MayEnd "Input/output error"
+        host.AllowExit "Input/output error"
 
         { Target = host.Name
-          Lasts = Nemesis.between context.Draw 1.0 3.0
+          HoldTime = Nemesis.randomDuration context.Rng 1.0 3.0
           Heal =
             fun () ->
                 task {
                     // A disconnected node has nothing to sync, and a failed sync of a snapshot is only retried. The log's syncs are
                     // decisive.
-                    let! endedSoon = host.Ends(TimeSpan.FromSeconds 5.0)
+                    let! endedSoon = host.WaitForExit(TimeSpan.FromSeconds 5.0)
                     let faults = syncs.FaultsOf($"{host.DataDirectory}/log/").Length
-                    let! ended = if endedSoon || faults = 0 then Task.FromResult endedSoon else host.Ends(TimeSpan.FromSeconds 10.0)
+                    let! ended = if endedSoon || faults = 0 then Task.FromResult endedSoon else host.WaitForExit(TimeSpan.FromSeconds 10.0)
                     do! host.Kill()
                     do! syncs.Ended
                     (syncs :> IDisposable).Dispose()
-                    loseWhatFailed host
+                    dropDirtyPages host
                     host.Start()
 
-                    if not ended && faults > 0 then context.Journal.Finds $"{host.Name} went on after {faults} syncs of its log had failed"
+                    if not ended && faults > 0 then
+                        context.Journal.AddFinding $"{host.Name} went on after {faults} syncs of its log had failed"
 
-                    return if ended then Inflicted "it ended by itself, as it must" else NotInflicted "its log had nothing to sync"
+                    return if ended then Injected "it ended by itself, as it must" else NotInjected "its log had nothing to sync"
                 } })
 
-let private slow (context: FaultContext) =
-    withSyncs (TakesLonger(20 + context.Draw.Next 300)) context (fun host syncs ->
+let private slowSyncs (context: FaultContext) =
+    withSyncs (DelayedBy(20 + context.Rng.Next 300)) context (fun host syncs ->
         { Target = host.Name
-          Lasts = Nemesis.between context.Draw 2.0 6.0
+          HoldTime = Nemesis.randomDuration context.Rng 2.0 6.0
           Heal =
             fun () ->
                 task {
                     do! syncs.Detach()
                     (syncs :> IDisposable).Dispose()
-                    return Inflicted ""
+                    return Injected ""
                 } })
 
 /// Syncs wait until strace detaches. A node reports a stalled disk after five seconds, and needs two more to yield to its peers.
-let private hang (context: FaultContext) =
+let private hangSyncs (context: FaultContext) =
     withSyncs Hangs context (fun host syncs ->
         { Target = host.Name
-          Lasts = Nemesis.between context.Draw 9.0 14.0
+          HoldTime = Nemesis.randomDuration context.Rng 9.0 14.0
           Heal =
             fun () ->
                 task {
                     use syncs = syncs
                     do! syncs.Detach()
-                    return if syncs.HasSeen $"{host.DataDirectory}/log" then Inflicted "" else NotInflicted "its log had nothing to sync"
+                    return if syncs.HasSeen $"{host.DataDirectory}/log" then Injected "" else NotInjected "its log had nothing to sync"
                 } })
 
-let private fill (left: int64) (context: FaultContext) =
+let private fill (freeBytes: int64) (context: FaultContext) =
     task {
         let host = Nemesis.anyHost context
         // The system's error message, or ours if RocksDB does not report it.
-        host.MayEnd "no space left"
-        host.Ballast.FillUpTo left
+        host.AllowExit "no space left"
+        host.Ballast.FillLeaving freeBytes
 
         return
             { Target = host.Name
-              Lasts = Nemesis.between context.Draw 2.0 5.0
+              HoldTime = Nemesis.randomDuration context.Rng 2.0 5.0
               Heal =
                 fun () ->
                     task {
-                        host.Ballast.MakeRoom()
-                        let ended = not host.Runs
+                        host.Ballast.Release()
+                        let ended = not host.IsRunning
                         host.Start()
-                        return Inflicted(if ended then "it ended by itself, and has room again" else "it has room again")
+                        return Injected(if ended then "it ended by itself, and has room again" else "it has room again")
                     } }
     }
 
 /// Leaves less than a quarter of the low-water mark. Unlike `fill`, this is no excuse for a node to end.
 let private fillFollowerSite (context: FaultContext) =
     task {
-        let hosts = context.Fleet.Site(context.Draw.Next(1, context.Fleet.Shape.Sites))
-        let filled = Nemesis.some context.Draw (Nemesis.one context.Draw [ 1; hosts.Length ]) hosts
-        filled |> List.iter _.Ballast.FillUpTo(15L * megabyte)
+        let hosts = context.Fleet.Site(context.Rng.Next(1, context.Fleet.Topology.Sites))
+        let filled = Nemesis.sample context.Rng (Nemesis.pick context.Rng [ 1; hosts.Length ]) hosts
+        filled |> List.iter _.Ballast.FillLeaving(15L * megabyte)
 
         return
             { Target = Nemesis.names filled
-              Lasts = Nemesis.between context.Draw 3.0 8.0
-              Heal = Nemesis.healed (fun () -> Task.FromResult(filled |> List.iter _.Ballast.MakeRoom())) }
+              HoldTime = Nemesis.randomDuration context.Rng 3.0 8.0
+              Heal = Nemesis.healWith (fun () -> Task.FromResult(filled |> List.iter _.Ballast.Release())) }
     }
 
 /// The write-ahead log of the node's Raft log, which is read completely at every start.
@@ -148,24 +157,24 @@ let private syncedLog (host: Host) =
     }
 
 /// Flips a bit in the first half of the synced bytes.
-let flip (draw: Random) (file: FileInfo) (synced: int64) =
+let flipBit (rng: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
-    let at = draw.NextInt64(synced / 2L)
-    stream.Position <- at
+    let offset = rng.NextInt64(synced / 2L)
+    stream.Position <- offset
     let old = stream.ReadByte()
-    stream.Position <- at
-    stream.WriteByte(byte old ^^^ byte (1 <<< draw.Next 8))
+    stream.Position <- offset
+    stream.WriteByte(byte old ^^^ byte (1 <<< rng.Next 8))
 
-let private cutShort (draw: Random) (file: FileInfo) (synced: int64) =
+let private truncateFile (rng: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
-    stream.SetLength(draw.NextInt64(synced / 2L))
+    stream.SetLength(rng.NextInt64(synced / 2L))
 
 /// A node of a site whose nodes are all ready.
-let ofReadySite (context: FaultContext) =
+let pickReadyHost (context: FaultContext) =
     task {
         let site = context.Fleet.Site(Nemesis.anySite context)
-        let! _ = site |> List.map _.Ready() |> Task.WhenAll
-        return Nemesis.one context.Draw site
+        let! _ = site |> List.map _.WaitForReady() |> Task.WhenAll
+        return Nemesis.pick context.Rng site
     }
 
 /// The files that list a node's repairs. A fault deletes them, because earlier repairs would delay the next one.
@@ -173,49 +182,49 @@ let repairRecords (host: Host) = Directory.GetFiles(host.DataDirectory, "repairs
 
 let private damage (change: Random -> FileInfo -> int64 -> unit) (context: FaultContext) =
     task {
-        let! host = ofReadySite context
+        let! host = pickReadyHost context
         let! log = syncedLog host
         do! host.Kill()
 
         match log |> Option.filter (fun (file, _) -> File.Exists file.FullName) with
         | None ->
             host.Start()
-            return nothing host "too little of its log was synced to be damaged"
+            return notInjected host "too little of its log was synced to be damaged"
         | Some(file, synced) ->
-            change context.Draw file synced
+            change context.Rng file synced
             let name = Path.GetRelativePath(host.DataDirectory, file.FullName)
             repairRecords host |> Array.iter File.Delete
 
             return
                 { Target = $"{name} of {host.Name}"
-                  Lasts = TimeSpan.Zero
+                  HoldTime = TimeSpan.Zero
                   Heal =
                     fun () ->
                         task {
-                            let! isReady = host.Ready()
+                            let! isReady = host.WaitForReady()
 
                             let isRepaired =
                                 repairRecords host |> Array.exists (fun record -> File.ReadAllText(record).Contains "the Raft log")
 
-                            if isReady && not isRepaired then context.Journal.Finds $"{host.Name} started with a damaged {name}"
-                            return Inflicted(if isRepaired then "it was repaired" else "it was not repaired")
+                            if isReady && not isRepaired then context.Journal.AddFinding $"{host.Name} started with a damaged {name}"
+                            return Injected(if isRepaired then "it was repaired" else "it was not repaired")
                         } }
     }
 
 let all =
-    [ fault "sync-error" "every sync of a node fails with EIO; it must stop, and acknowledge nothing more" Nemesis.needsStrace failing
-      fault "sync-slow" "every sync of a node takes up to a third of a second longer" Nemesis.needsStrace slow
-      fault "disk-nearly-full" "a node has less disk space than its low-water mark" Nemesis.needsOwnDisks (fill (32L * megabyte))
-      fault "disk-full" "a node has no disk space: it refuses writes, or stops with the reason" Nemesis.needsOwnDisks (fill 0L)
+    [ fault "sync-error" "every sync of a node fails with EIO; it must stop, and acknowledge nothing more" Nemesis.needsStrace failSyncs
+      fault "sync-slow" "every sync of a node takes up to a third of a second longer" Nemesis.needsStrace slowSyncs
+      fault "disk-nearly-full" "a node has less disk space than its low-water mark" Nemesis.needsDedicatedDisks (fill (32L * megabyte))
+      fault "disk-full" "a node has no disk space: it refuses writes, or stops with the reason" Nemesis.needsDedicatedDisks (fill 0L)
       fault
           "follower-disks-full"
           "one or all disks of a follower site count as full; no node may stop"
-          (fun fleet -> Nemesis.needsFollowers fleet |> Option.orElse (Nemesis.needsOwnDisks fleet))
+          (fun fleet -> Nemesis.needsFollowers fleet |> Option.orElse (Nemesis.needsDedicatedDisks fleet))
           fillFollowerSite
       fault
           "damaged-log"
           "a bit of a node's log is flipped while it is down; it must notice that and repair itself"
-          Nemesis.needsThree
-          (damage flip)
-      fault "truncated-log" "a node's log is truncated; it must notice that and repair itself" Nemesis.needsThree (damage cutShort)
-      fault "sync-hang" "no sync of a node returns until the fault ends" Nemesis.needsStrace hang ]
+          Nemesis.needsThreeNodes
+          (damage flipBit)
+      fault "truncated-log" "a node's log is truncated; it must notice that and repair itself" Nemesis.needsThreeNodes (damage truncateFile)
+      fault "sync-hang" "no sync of a node returns until the fault ends" Nemesis.needsStrace hangSyncs ]

@@ -5,78 +5,78 @@ open System
 open System.Threading.Tasks
 open Regatta.Toxiproxy
 
-let private pulls (context: FaultContext) site =
+let private replicationLinks (context: FaultContext) site =
     context.Fleet.Links.All
     |> List.filter (fun link ->
         match link.From with
-        | Follower place -> place.Site = site
+        | Follower node -> node.Site = site
         | _ -> false)
 
 /// All nodes of the leader site have compacted the follower site's next revision.
-let private isLeftBehind (context: FaultContext) site =
+let private needsSnapshot (context: FaultContext) site =
     task {
-        let! theirs = context.Fleet.Shape.Of 0 |> List.map (Leaders.status context) |> Task.WhenAll
-        let! ours = context.Fleet.Shape.Of site |> List.map (Leaders.status context) |> Task.WhenAll
-        let next = 1UL + (ours |> Seq.choose id |> Seq.map _.Revision |> Seq.fold max 0UL)
-        return theirs |> Array.forall (Option.exists (fun table -> table.OldestRevision > next))
+        let! leaderStatuses = context.Fleet.Topology.NodesOf 0 |> List.map (Leaders.status context) |> Task.WhenAll
+        let! followerStatuses = context.Fleet.Topology.NodesOf site |> List.map (Leaders.status context) |> Task.WhenAll
+        let next = 1UL + (followerStatuses |> Seq.choose id |> Seq.map _.Revision |> Seq.fold max 0UL)
+        return leaderStatuses |> Array.forall (Option.exists (fun table -> table.OldestRevision > next))
     }
 
 let private leaveBehind (context: FaultContext) =
     task {
         // A leaf site would pull from the leader site instead.
-        let site = Nemesis.one context.Draw (List.except context.Fleet.Shape.Leaves context.Fleet.Shape.Followers)
-        let links = pulls context site
+        let site = Nemesis.pick context.Rng (List.except context.Fleet.Topology.Leaves context.Fleet.Topology.Followers)
+        let links = replicationLinks context site
 
         for link in links do
             do! context.Fleet.Links.Cut link
 
-        let until = context.Journal.Clock.Seconds + 40.0
+        let deadline = context.Journal.Clock.Seconds + 40.0
         let mutable isBehind = false
 
-        while not isBehind && context.Journal.Clock.Seconds < until do
+        while not isBehind && context.Journal.Clock.Seconds < deadline do
             do! Task.Delay(TimeSpan.FromMilliseconds 250.0, TimeProvider.System)
-            let! now = isLeftBehind context site
-            isBehind <- now
+            let! current = needsSnapshot context site
+            isBehind <- current
 
         return
-            { Target = $"the {Place.siteName site} site"
-              Lasts = TimeSpan.Zero
+            { Target = $"the {NodeId.siteName site} site"
+              HoldTime = TimeSpan.Zero
               Heal =
                 fun () ->
                     task {
                         for link in links do
-                            do! context.Fleet.Links.Mend link
+                            do! context.Fleet.Links.Restore link
 
                         return
                             if isBehind then
-                                Inflicted "it needs a whole state"
+                                Injected "it needs a whole state"
                             else
-                                NotInflicted "after 40 s a node of the leader site still had the history, or did not answer"
+                                NotInjected "after 40 s a node of the leader site still had the history, or did not answer"
                     } }
     }
 
-let private slow (context: FaultContext) =
+let private throttle (context: FaultContext) =
     task {
-        let site = Nemesis.one context.Draw context.Fleet.Shape.Followers
-        let cures = ResizeArray()
+        let site = Nemesis.pick context.Rng context.Fleet.Topology.Followers
+        let undos = ResizeArray()
 
-        for link in pulls context site do
-            let! cure = context.Fleet.Links.Poison(link, Downstream, Toxic.Bandwidth(int64 (5 + context.Draw.Next 30)), 1.0)
-            cures.Add cure
+        for link in replicationLinks context site do
+            let! undo = context.Fleet.Links.AddToxic(link, Downstream, Toxic.Bandwidth(int64 (5 + context.Rng.Next 30)), 1.0)
+            undos.Add undo
 
         return
-            { Target = $"the {Place.siteName site} site"
-              Lasts = Nemesis.between context.Draw 4.0 10.0
-              Heal = Nemesis.healed (Nemesis.inOrder (List.ofSeq cures)) }
+            { Target = $"the {NodeId.siteName site} site"
+              HoldTime = Nemesis.randomDuration context.Rng 4.0 10.0
+              Heal = Nemesis.healWith (Nemesis.inOrder (List.ofSeq undos)) }
     }
 
-let private fault name what inflict =
+let private fault name description inject =
     { Name = name
-      What = what
+      Description = description
       Lane = Network
-      Obstacle = Nemesis.needsProxies Nemesis.needsFollowers
-      Inflict = inflict }
+      SkipReason = Nemesis.needsProxies Nemesis.needsFollowers
+      Inject = inject }
 
 let all =
     [ fault "left-behind" "a follower site is disconnected until the changelog that it needs was compacted" leaveBehind
-      fault "slow-follower" "a follower site has a connection of a few kilobytes per second" slow ]
+      fault "slow-follower" "a follower site has a connection of a few kilobytes per second" throttle ]

@@ -12,17 +12,16 @@ type FaultContext =
         Journal: Journal
         NodeConnections: NodeConnections
         TemporaryTables: TemporaryTables
-        Draw: Random
+        Rng: Random
         /// The table that is currently written to.
         Table: string
     }
 
-/// An active fault.
 [<NoComparison; NoEquality>]
 type ActiveFault =
     {
         Target: string
-        Lasts: TimeSpan
+        HoldTime: TimeSpan
         /// Removes the fault; nodes must recover by themselves.
         Heal: unit -> Task<FaultOutcome>
     }
@@ -38,56 +37,56 @@ type Lane =
 type Nemesis =
     {
         Name: string
-        What: string
+        Description: string
         Lane: Lane
         /// The reason why it is not possible on this machine.
-        Obstacle: Fleet -> string option
-        Inflict: FaultContext -> Task<ActiveFault>
+        SkipReason: Fleet -> string option
+        Inject: FaultContext -> Task<ActiveFault>
     }
 
 module Nemesis =
-    let always (_: Fleet) : string option = None
+    let needsNothing (_: Fleet) : string option = None
 
-    let needsOwnDisks (fleet: Fleet) = if fleet.HasOwnDisks then None else Some "it needs root, loop devices and mkfs.ext4"
+    let needsDedicatedDisks (fleet: Fleet) = if fleet.HasDedicatedDisks then None else Some "it needs root, loop devices and mkfs.ext4"
 
-    let needsStrace (_: Fleet) = if Machine.isRoot && Machine.isThere "strace" then None else Some "it needs root and strace"
+    let needsStrace (_: Fleet) = if Machine.isRoot && Machine.isInstalled "strace" then None else Some "it needs root and strace"
 
-    let needsThree (fleet: Fleet) = if fleet.Shape.NodesPerSite >= 3 then None else Some "it needs sites of three nodes"
+    let needsThreeNodes (fleet: Fleet) = if fleet.Topology.NodesPerSite >= 3 then None else Some "it needs sites of three nodes"
 
-    let needsFollowers (fleet: Fleet) = if fleet.Shape.Sites >= 2 then None else Some "it needs a follower site"
+    let needsFollowers (fleet: Fleet) = if fleet.Topology.Sites >= 2 then None else Some "it needs a follower site"
 
     /// A further condition for a fault of the proxies between nodes.
-    let needsProxies (obstacle: Fleet -> string option) (fleet: Fleet) =
-        if fleet.HasNamespaces then Some "with --namespaces there are no proxies between nodes" else obstacle fleet
+    let needsProxies (skipReason: Fleet -> string option) (fleet: Fleet) =
+        if fleet.HasNamespaces then Some "with --namespaces there are no proxies between nodes" else skipReason fleet
 
-    let between (draw: Random) (least: float) (most: float) = TimeSpan.FromSeconds(least + draw.NextDouble() * (most - least))
+    let randomDuration (rng: Random) (low: float) (high: float) = TimeSpan.FromSeconds(low + rng.NextDouble() * (high - low))
 
-    let one (draw: Random) (among: 'a list) = among[draw.Next among.Length]
+    let pick (rng: Random) (items: 'a list) = items[rng.Next items.Length]
 
     /// A random selection of this size.
-    let some (draw: Random) count (among: 'a list) = among |> List.sortBy (fun _ -> draw.Next()) |> List.truncate count
+    let sample (rng: Random) count (items: 'a list) = items |> List.sortBy (fun _ -> rng.Next()) |> List.truncate count
 
-    let over (came: FaultOutcome) () = Task.FromResult came
+    let noHeal (outcome: FaultOutcome) () = Task.FromResult outcome
 
-    let healedAs (came: FaultOutcome) (work: unit -> Task<unit>) : unit -> Task<FaultOutcome> =
+    let healWithOutcome (outcome: FaultOutcome) (action: unit -> Task<unit>) : unit -> Task<FaultOutcome> =
         fun () ->
             task {
-                do! work ()
-                return came
+                do! action ()
+                return outcome
             }
 
-    let healed (work: unit -> Task<unit>) = healedAs (Inflicted "") work
+    let healWith (action: unit -> Task<unit>) = healWithOutcome (Injected "") action
 
-    let inOrder (works: (unit -> Task<unit>) list) : unit -> Task<unit> =
+    let inOrder (actions: (unit -> Task<unit>) list) : unit -> Task<unit> =
         fun () ->
             task {
-                for work in works do
-                    do! work ()
+                for action in actions do
+                    do! action ()
             }
 
     /// A random site; the leader site is more likely.
-    let anySite (context: FaultContext) = if context.Draw.Next 5 < 3 then 0 else context.Draw.Next context.Fleet.Shape.Sites
+    let anySite (context: FaultContext) = if context.Rng.Next 5 < 3 then 0 else context.Rng.Next context.Fleet.Topology.Sites
 
-    let anyHost (context: FaultContext) = one context.Draw (context.Fleet.Site(anySite context))
+    let anyHost (context: FaultContext) = pick context.Rng (context.Fleet.Site(anySite context))
 
     let names (hosts: Host list) = hosts |> List.map _.Name |> String.concat ", "

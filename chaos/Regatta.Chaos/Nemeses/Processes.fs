@@ -4,9 +4,14 @@ module Regatta.Chaos.Processes
 open System
 open System.Threading.Tasks
 
-let private fault name what obstacle inflict = { Name = name; What = what; Lane = Nodes; Obstacle = obstacle; Inflict = inflict }
+let private fault name description skipReason inject =
+    { Name = name
+      Description = description
+      Lane = Nodes
+      SkipReason = skipReason
+      Inject = inject }
 
-let private together (hosts: Host list) (work: Host -> Task<unit>) =
+let private inParallel (hosts: Host list) (work: Host -> Task<unit>) =
     task {
         let! _ = hosts |> List.map work |> Task.WhenAll
         ()
@@ -18,25 +23,25 @@ let private startAll (hosts: Host list) () =
             host.Start()
     }
 
-let private kill (least: float) (most: float) (choose: FaultContext -> Task<Host list * FaultOutcome>) (context: FaultContext) =
+let private kill (minSeconds: float) (maxSeconds: float) (choose: FaultContext -> Task<Host list * FaultOutcome>) (context: FaultContext) =
     task {
-        let! hosts, came = choose context
-        do! together hosts _.Kill()
+        let! hosts, outcome = choose context
+        do! inParallel hosts _.Kill()
 
         return
             { Target = Nemesis.names hosts
-              Lasts = Nemesis.between context.Draw least most
-              Heal = Nemesis.healedAs came (startAll hosts) }
+              HoldTime = Nemesis.randomDuration context.Rng minSeconds maxSeconds
+              Heal = Nemesis.healWithOutcome outcome (startAll hosts) }
     }
 
 let private pause (choose: FaultContext -> Task<Host list * FaultOutcome>) (context: FaultContext) =
     task {
-        let! hosts, came = choose context
+        let! hosts, outcome = choose context
 
         for host in hosts do
             host.Pause()
 
-        let goOn () =
+        let resume () =
             task {
                 for host in hosts do
                     host.Resume()
@@ -44,18 +49,22 @@ let private pause (choose: FaultContext -> Task<Host list * FaultOutcome>) (cont
 
         return
             { Target = Nemesis.names hosts
-              Lasts = if context.Draw.Next 3 = 0 then Nemesis.between context.Draw 4.0 8.0 else Nemesis.between context.Draw 0.1 3.0
-              Heal = Nemesis.healedAs came goOn }
+              HoldTime =
+                if context.Rng.Next 3 = 0 then
+                    Nemesis.randomDuration context.Rng 4.0 8.0
+                else
+                    Nemesis.randomDuration context.Rng 0.1 3.0
+              Heal = Nemesis.healWithOutcome outcome resume }
     }
 
-let private chosen (hosts: Host list) = Task.FromResult(hosts, Inflicted "")
-let private oneOf (context: FaultContext) = chosen [ Nemesis.anyHost context ]
-let private ofSite count (context: FaultContext) = chosen (Nemesis.some context.Draw count (context.Fleet.Site(Nemesis.anySite context)))
+let private chosen (hosts: Host list) = Task.FromResult(hosts, Injected "")
+let private oneHost (context: FaultContext) = chosen [ Nemesis.anyHost context ]
+let private ofSite count (context: FaultContext) = chosen (Nemesis.sample context.Rng count (context.Fleet.Site(Nemesis.anySite context)))
 
 let private leaderOf site (context: FaultContext) =
     task {
-        let! place, came = Leaders.pick context (site context)
-        return [ context.Fleet.Host place ], came
+        let! node, outcome = Leaders.pick context (site context)
+        return [ context.Fleet.Host node ], outcome
     }
 
 let private terminate (context: FaultContext) =
@@ -65,82 +74,85 @@ let private terminate (context: FaultContext) =
 
         return
             { Target = host.Name
-              Lasts = Nemesis.between context.Draw 0.0 2.0
-              Heal = Nemesis.healed (startAll [ host ]) }
+              HoldTime = Nemesis.randomDuration context.Rng 0.0 2.0
+              Heal = Nemesis.healWith (startAll [ host ]) }
     }
 
-let private rolling (context: FaultContext) =
+let private rollingRestart (context: FaultContext) =
     task {
         let hosts = context.Fleet.Site(Nemesis.anySite context)
 
         for host in hosts do
             do! host.Terminate()
-            let! _ = host.Ready()
+            let! _ = host.WaitForReady()
             ()
 
         return
             { Target = Nemesis.names hosts
-              Lasts = TimeSpan.Zero
-              Heal = Nemesis.over (Inflicted "each was ready again before the next one ended") }
+              HoldTime = TimeSpan.Zero
+              Heal = Nemesis.noHeal (Injected "each was ready again before the next one ended") }
     }
 
-let private killInTheStart (context: FaultContext) =
+let private killDuringStartup (context: FaultContext) =
     task {
         let host = Nemesis.anyHost context
 
         for _ in 1..3 do
             do! host.Kill()
             host.Start()
-            do! Task.Delay(Nemesis.between context.Draw 0.1 2.0, TimeProvider.System)
+            do! Task.Delay(Nemesis.randomDuration context.Rng 0.1 2.0, TimeProvider.System)
 
         do! host.Kill()
 
-        return { Target = host.Name; Lasts = TimeSpan.Zero; Heal = Nemesis.healed (startAll [ host ]) }
+        return
+            { Target = host.Name
+              HoldTime = TimeSpan.Zero
+              Heal = Nemesis.healWith (startAll [ host ]) }
     }
 
 let private leaderSite (_: FaultContext) = 0
-let private followerSite (context: FaultContext) = Nemesis.one context.Draw context.Fleet.Shape.Followers
+let private followerSite (context: FaultContext) = Nemesis.pick context.Rng context.Fleet.Topology.Followers
 
 let all =
-    [ fault "kill-leader" "kill -9 of the table's leader in the leader site" Nemesis.always (kill 0.0 4.0 (leaderOf leaderSite))
+    [ fault "kill-leader" "kill -9 of the table's leader in the leader site" Nemesis.needsNothing (kill 0.0 4.0 (leaderOf leaderSite))
       fault
           "kill-puller"
           "kill -9 of the table's leader in a follower site, which pulls"
           Nemesis.needsFollowers
           (kill 0.0 4.0 (leaderOf followerSite))
-      fault "kill-node" "kill -9 of any node" Nemesis.always (kill 0.0 4.0 oneOf)
+      fault "kill-node" "kill -9 of any node" Nemesis.needsNothing (kill 0.0 4.0 oneHost)
       fault
           "kill-majority"
           "kill -9 of a majority of a site at once"
-          Nemesis.needsThree
-          (kill 0.0 3.0 (fun context -> ofSite (1 + context.Fleet.Shape.NodesPerSite / 2) context))
+          Nemesis.needsThreeNodes
+          (kill 0.0 3.0 (fun context -> ofSite (1 + context.Fleet.Topology.NodesPerSite / 2) context))
       fault
           "kill-site"
           "kill -9 of all nodes of a site at once"
-          Nemesis.always
-          (kill 0.0 5.0 (fun context -> ofSite context.Fleet.Shape.NodesPerSite context))
+          Nemesis.needsNothing
+          (kill 0.0 5.0 (fun context -> ofSite context.Fleet.Topology.NodesPerSite context))
       fault
           "kill-everything"
           "kill -9 of all nodes of all sites at once"
-          Nemesis.always
+          Nemesis.needsNothing
           (kill 0.0 2.0 (fun context -> chosen context.Fleet.Hosts))
-      fault "kill-in-the-start" "kill -9 of a node that is starting, three times" Nemesis.always killInTheStart
-      fault "pause-leader" "SIGSTOP of the table's leader in the leader site" Nemesis.always (pause (leaderOf leaderSite))
+      fault "kill-in-the-start" "kill -9 of a node that is starting, three times" Nemesis.needsNothing killDuringStartup
+      fault "pause-leader" "SIGSTOP of the table's leader in the leader site" Nemesis.needsNothing (pause (leaderOf leaderSite))
       fault
           "pause-puller"
           "SIGSTOP of the table's leader in a follower site, which pulls"
           Nemesis.needsFollowers
           (pause (leaderOf followerSite))
-      fault "pause-node" "SIGSTOP of any node" Nemesis.always (pause oneOf)
+      fault "pause-node" "SIGSTOP of any node" Nemesis.needsNothing (pause oneHost)
       fault
           "pause-majority"
           "SIGSTOP of a majority of a site at once"
-          Nemesis.needsThree
-          (pause (fun context -> ofSite (1 + context.Fleet.Shape.NodesPerSite / 2) context))
+          Nemesis.needsThreeNodes
+          (pause (fun context -> ofSite (1 + context.Fleet.Topology.NodesPerSite / 2) context))
       fault
           "pause-site"
           "SIGSTOP of all nodes of a site at once"
-          Nemesis.always
-          (pause (fun context -> ofSite context.Fleet.Shape.NodesPerSite context))
-      fault "terminate-node" "SIGTERM of a node, which must stop with exit code 0" Nemesis.always terminate
-      fault "rolling-restart" "SIGTERM and start of each node of a site, one after the other" Nemesis.always rolling ]
+          Nemesis.needsNothing
+          (pause (fun context -> ofSite context.Fleet.Topology.NodesPerSite context))
+      fault "terminate-node" "SIGTERM of a node, which must stop with exit code 0" Nemesis.needsNothing terminate
+      fault "rolling-restart" "SIGTERM and start of each node of a site, one after the other" Nemesis.needsNothing rollingRestart ]

@@ -7,31 +7,31 @@ open Google.Protobuf
 open Grpc.Core
 open Regatta.Protocol.V1
 
-let private soon () = Nullable(DateTime.UtcNow.AddSeconds 3.0)
+let private shortDeadline () = Nullable(DateTime.UtcNow.AddSeconds 3.0)
 
 /// The data of the table's first and second incarnation must not be mixed. Errors caused by other faults are ignored.
-let private temporary (context: FaultContext) =
+let private recreateTable (context: FaultContext) =
     task {
-        let name = context.TemporaryTables.Next()
-        let place = Nemesis.one context.Draw (context.Fleet.Shape.Of 0)
-        let tables = Regatta.Protocol.V1.Tables.TablesClient(context.NodeConnections.To place)
-        let kv = KV.KVClient(context.NodeConnections.To place)
+        let name = context.TemporaryTables.NextName()
+        let node = Nemesis.pick context.Rng (context.Fleet.Topology.NodesOf 0)
+        let tables = Regatta.Protocol.V1.Tables.TablesClient(context.NodeConnections.Invoker node)
+        let kv = KV.KVClient(context.NodeConnections.Invoker node)
         let bytes (text: string) = ByteString.CopyFromUtf8 text
         let zero = ByteString.CopyFrom 0uy
-        let mutable came = Inflicted "created, deleted, created again"
+        let mutable outcome = Injected "created, deleted, created again"
 
         let create () =
             task {
-                context.TemporaryTables.Note(name, Unsure)
-                let! _ = tables.CreateAsync(CreateTableRequest(Name = name), deadline = soon ()).ResponseAsync
-                context.TemporaryTables.Note(name, There 0L)
+                context.TemporaryTables.Expect(name, Indeterminate)
+                let! _ = tables.CreateAsync(CreateTableRequest(Name = name), deadline = shortDeadline ()).ResponseAsync
+                context.TemporaryTables.Expect(name, Present 0L)
             }
 
         let delete () =
             task {
-                context.TemporaryTables.Note(name, Unsure)
-                let! _ = tables.DeleteAsync(DeleteTableRequest(Name = name), deadline = soon ()).ResponseAsync
-                context.TemporaryTables.Note(name, Gone)
+                context.TemporaryTables.Expect(name, Indeterminate)
+                let! _ = tables.DeleteAsync(DeleteTableRequest(Name = name), deadline = shortDeadline ()).ResponseAsync
+                context.TemporaryTables.Expect(name, Absent)
             }
 
         try
@@ -42,44 +42,52 @@ let private temporary (context: FaultContext) =
             for count in 1..5 do
                 let! put =
                     kv
-                        .PutAsync(PutRequest(Table = bytes name, Key = bytes $"old/{count}", Value = bytes "old"), deadline = soon ())
+                        .PutAsync(
+                            PutRequest(Table = bytes name, Key = bytes $"old/{count}", Value = bytes "old"),
+                            deadline = shortDeadline ()
+                        )
                         .ResponseAsync
 
                 last <- put.Header.Revision
-                context.TemporaryTables.Note(name, There(int64 count))
+                context.TemporaryTables.Expect(name, Present(int64 count))
 
             do! delete ()
             do! create ()
 
             let! first =
-                kv.PutAsync(PutRequest(Table = bytes name, Key = bytes "new", Value = bytes "new"), deadline = soon ()).ResponseAsync
+                kv
+                    .PutAsync(PutRequest(Table = bytes name, Key = bytes "new", Value = bytes "new"), deadline = shortDeadline ())
+                    .ResponseAsync
 
-            context.TemporaryTables.Note(name, There 1L)
+            context.TemporaryTables.Expect(name, Present 1L)
 
             let! all =
                 kv
-                    .RangeAsync(RangeRequest(Table = bytes name, Key = zero, RangeEnd = zero, Linearizable = true), deadline = soon ())
+                    .RangeAsync(
+                        RangeRequest(Table = bytes name, Key = zero, RangeEnd = zero, Linearizable = true),
+                        deadline = shortDeadline ()
+                    )
                     .ResponseAsync
 
             if first.Header.Revision <= last || all.Kvs.Count <> 1 then
-                context.Journal.Finds
+                context.Journal.AddFinding
                     $"table {name} was deleted at revision {last} and created again; one put gave it revision {first.Header.Revision} and {all.Kvs.Count} keys"
 
-            if context.Draw.Next 2 = 0 then
+            if context.Rng.Next 2 = 0 then
                 do! delete ()
-                came <- Inflicted "created, deleted, created again, deleted"
+                outcome <- Injected "created, deleted, created again, deleted"
         with :? RpcException as e ->
-            came <- NotInflicted $"left as it was when a call failed: {e.StatusCode}"
+            outcome <- NotInjected $"left as it was when a call failed: {e.StatusCode}"
 
         return
-            { Target = $"{name}, at {Place.name place}"
-              Lasts = TimeSpan.Zero
-              Heal = Nemesis.over came }
+            { Target = $"{name}, at {NodeId.name node}"
+              HoldTime = TimeSpan.Zero
+              Heal = Nemesis.noHeal outcome }
     }
 
 let all =
     [ { Name = "table-incarnations"
-        What = "a table is created, written to, deleted and created again with the same name"
+        Description = "a table is created, written to, deleted and created again with the same name"
         Lane = Other
-        Obstacle = Nemesis.always
-        Inflict = temporary } ]
+        SkipReason = Nemesis.needsNothing
+        Inject = recreateTable } ]

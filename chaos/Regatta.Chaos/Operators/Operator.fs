@@ -10,84 +10,84 @@ open Regatta.Protocol
 open Regatta.Testing.Nodes
 
 /// A command that has ended with exit code 0.
-type Succeeded = { Line: string; During: Period; Output: string }
+type SuccessfulCommand = { Line: string; During: Period; Output: string }
 
 /// Performs steps with the real command line, and records what each command printed and what came of it. Only the two steps of
 /// Step.Together run concurrently.
-type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: History, journal: Journal) =
+type Operator(sites: Deployment, tokens: Tokens, backupLocation: string, history: History, journal: Journal) =
     let gate = obj ()
-    let backups = List<string * Succeeded>()
+    let backups = List<string * SuccessfulCommand>()
     /// The sites that may have led since all sites agreed, and those of them that a forced promotion may have replaced.
-    let mutable mayLead = set [ 0 ]
+    let mutable possibleLeaders = set [ 0 ]
     let mutable replaced: Set<int> = Set.empty
     let mutable revocations = 0
     /// Only after that may tables be fenced.
     let mutable wasRolledBack = false
 
     let table site name = V1Table(sites.Endpoints[site], name, tokens.Admin)
-    let note (event: Event) = history.Add("operator", history.Now, event)
+    let record (event: Event) = history.Add("operator", history.Now, event)
 
     /// Repeats a question for some time, until it has an answer.
-    let ask (seconds: float) (question: unit -> Task<'a option>) : Task<'a option> =
+    let poll (seconds: float) (probe: unit -> Task<'a option>) : Task<'a option> =
         task {
-            let limit = journal.Clock.Seconds + seconds
-            let mutable answer = None
+            let deadline = journal.Clock.Seconds + seconds
+            let mutable result = None
 
-            while answer.IsNone && journal.Clock.Seconds < limit do
-                let! attempted = Calls.attempt question
-                answer <- Option.flatten attempted
-                if answer.IsNone then do! Patience.pause ()
+            while result.IsNone && journal.Clock.Seconds < deadline do
+                let! attempted = Calls.tryCall probe
+                result <- Option.flatten attempted
+                if result.IsNone then do! Wait.pause ()
 
-            return answer
+            return result
         }
 
-    let answered (seconds: float) (call: unit -> Task<'a>) =
-        ask seconds (fun () ->
+    let retry (seconds: float) (call: unit -> Task<'a>) =
+        poll seconds (fun () ->
             task {
                 let! result = call ()
                 return Some result
             })
 
     /// For what must follow from a command at once, on a busy machine.
-    let soon = 30.0
-    let current site name = answered soon (fun () -> (table site name).List V1.Consistency.Global)
+    let effectTimeout = 30.0
+    let readGlobal site name = retry effectTimeout (fun () -> (table site name).List V1.Consistency.Global)
 
-    let execute (words: string list) =
-        let start words = Machine.run (TimeSpan.FromMinutes 5.0) "setsid" (sites.Regatta :: words)
+    let execute (args: string list) =
+        let start args = Machine.run (TimeSpan.FromMinutes 5.0) "setsid" (sites.Regatta :: args)
 
         Task.Run(fun () ->
-            let result = start words
+            let result = start args
             // Commit 9ce5c7b does not know --yes for all commands. Exit code 2 means that nothing was sent.
-            if result.ExitCode = 2 && result.Error.Contains "--yes" then start (List.except [ "--yes" ] words) else result)
+            if result.ExitCode = 2 && result.Error.Contains "--yes" then start (List.except [ "--yes" ] args) else result)
 
-    let runWith (shown: string) (line: string) (options: string list) =
+    let runWith (label: string) (line: string) (options: string list) =
         task {
-            let began = history.Now
+            let startedAt = history.Now
             let! result = execute (List.ofArray (line.Split ' ') @ options)
-            let during = { Began = began; Ended = history.Now }
-            history.Add(shown, during, Ran(result.ExitCode, result.Out + result.Error))
-            journal.Say $"{shown}: exit code {result.ExitCode}"
-            return if result.ExitCode = 0 then Some { Line = shown; During = during; Output = result.Out } else None
+            let during = { Began = startedAt; Ended = history.Now }
+            history.Add(label, during, Ran(result.ExitCode, result.Out + result.Error))
+            journal.Log $"{label}: exit code {result.ExitCode}"
+            return if result.ExitCode = 0 then Some { Line = label; During = during; Output = result.Out } else None
         }
 
     let connection site = [ "--endpoints"; $"127.0.0.1:{sites.Endpoints[site].Port}"; "--token"; tokens.Admin; "-o"; "json" ]
 
     let run site (line: string) =
-        runWith $"site {site}: {line.Replace(backupPlace, String.Empty)}" line (connection site @ [ "--timeout"; "10s" ])
+        runWith $"site {site}: {line.Replace(backupLocation, String.Empty)}" line (connection site @ [ "--timeout"; "10s" ])
 
     /// Records what came of a command, if it succeeded and nothing else was done meanwhile.
-    let verify isAlone (command: Succeeded option) (look: unit -> Task<Evidence>) =
+    let verify isAlone (command: SuccessfulCommand option) (observe: unit -> Task<CommandEffect>) =
         task {
             match command with
             | Some command when isAlone ->
-                let! evidence = look ()
-                history.Add(command.Line, command.During, Verified evidence)
+                let! effect = observe ()
+                history.Add(command.Line, command.During, Verified effect)
             | _ -> ()
         }
 
-    let undid site name since () =
+    let observeUndo site name since () =
         task {
-            let! after = current site name
+            let! after = readGlobal site name
             return Undid(name, since, after)
         }
 
@@ -100,12 +100,12 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
             return not reply.IsFollower
         }
 
-    let leads site () =
+    let observeLeadership site () =
         task {
             let! accepted =
-                ask soon (fun () ->
+                poll effectTimeout (fun () ->
                     task {
-                        let! _ = (table site Layout.kept :> ITableClient).Put("promoted", "")
+                        let! _ = (table site Layout.permanentTable :> ITableClient).Put("promoted", "")
                         let! isLeader = isLeader site
                         return if isLeader then Some() else None
                     })
@@ -113,13 +113,13 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
             return Leads accepted.IsSome
         }
 
-    let isGone site () =
+    let observeDeletion site () =
         task {
             let! gone =
-                ask soon (fun () ->
+                poll effectTimeout (fun () ->
                     task {
                         try
-                            let! _ = (table site Layout.recreated).List V1.Consistency.Global
+                            let! _ = (table site Layout.recreatedTable).List V1.Consistency.Global
                             return None
                         with :? RpcException as e when e.StatusCode = StatusCode.NotFound ->
                             return Some()
@@ -128,33 +128,33 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
             return IsGone gone.IsSome
         }
 
-    let promoting site isForced =
+    let recordPromotion site isForced =
         lock gate (fun () ->
-            if isForced then replaced <- replaced + mayLead.Remove site
+            if isForced then replaced <- replaced + possibleLeaders.Remove site
             // A planned promotion may give the lead to a site that a concurrent forced one replaces.
             elif not replaced.IsEmpty then replaced <- replaced.Add site
 
-            mayLead <- mayLead.Add site
-            if replaced |> Set.exists (fun site -> sites.Hosts[site].Runs) then note Split)
+            possibleLeaders <- possibleLeaders.Add site
+            if replaced |> Set.exists (fun site -> sites.Hosts[site].IsRunning) then record Split)
 
     let start site =
-        if replaced.Contains site then note Split
+        if replaced.Contains site then record Split
         sites.Start site
 
     let promote isAlone site isForced =
         task {
-            promoting site isForced
+            recordPromotion site isForced
             let! command = run site (if isForced then "site promote --force --yes" else "site promote")
-            do! verify isAlone command (leads site)
+            do! verify isAlone command (observeLeadership site)
         }
 
     let backUp site =
         task {
-            let! command = run site $"backup create {backupPlace}"
+            let! command = run site $"backup create {backupLocation}"
 
             for command in Option.toList command do
-                use printed = JsonDocument.Parse command.Output
-                let id = printed.RootElement.GetProperty("backup").ToString()
+                use json = JsonDocument.Parse command.Output
+                let id = json.RootElement.GetProperty("backup").ToString()
                 lock gate (fun () -> backups.Add((id, command)))
         }
 
@@ -162,36 +162,36 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
         task {
             match lock gate (fun () -> Seq.tryLast backups) with
             | Some(id, backup) ->
-                let! command = run site $"backup restore {backupPlace} --backup {id} --replace --yes"
-                do! verify isAlone command (undid site Layout.kept backup.During.Ended)
+                let! command = run site $"backup restore {backupLocation} --backup {id} --replace --yes"
+                do! verify isAlone command (observeUndo site Layout.permanentTable backup.During.Ended)
             | None -> ()
         }
 
     let recreate isAlone site =
         task {
-            let! deleted = run site $"table delete {Layout.recreated} --yes"
-            do! verify isAlone deleted (isGone site)
-            let! created = run site $"table create {Layout.recreated}"
-            do! verify isAlone created (undid site Layout.recreated 0L)
+            let! deleted = run site $"table delete {Layout.recreatedTable} --yes"
+            do! verify isAlone deleted (observeDeletion site)
+            let! created = run site $"table create {Layout.recreatedTable}"
+            do! verify isAlone created (observeUndo site Layout.recreatedTable 0L)
         }
 
     /// Gives the clients time for some writes. They may be impossible now.
-    let letClientsWork () =
+    let waitForWrites () =
         task {
-            let goal = history.Writes + 10
-            let! _ = ask 1.5 (fun () -> Task.FromResult(if history.Writes >= goal then Some() else None))
+            let goal = history.WriteCount + 10
+            let! _ = poll 1.5 (fun () -> Task.FromResult(if history.WriteCount >= goal then Some() else None))
             ()
         }
 
     let revert isAlone site =
         task {
-            match! answered 2.0 (fun () -> (table site Layout.kept).List V1.Consistency.Local) with
+            match! retry 2.0 (fun () -> (table site Layout.permanentTable).List V1.Consistency.Local) with
             | Some before ->
                 let since = history.Now
-                do! letClientsWork ()
-                let! command = run site $"table revert {Layout.kept} --to {before.Revision} --yes"
-                history.Add("operator", since, Reverted Layout.kept)
-                do! verify isAlone command (undid site Layout.kept since)
+                do! waitForWrites ()
+                let! command = run site $"table revert {Layout.permanentTable} --to {before.Revision} --yes"
+                history.Add("operator", since, Reverted Layout.permanentTable)
+                do! verify isAlone command (observeUndo site Layout.permanentTable since)
             | None -> ()
         }
 
@@ -205,34 +205,34 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
     let recover isAlone site =
         task {
             do! sites.Hosts[site].Kill()
-            let wasLeader = mayLead = set [ site ]
-            if mayLead.Contains site then promoting site true
+            let wasLeader = possibleLeaders = set [ site ]
+            if possibleLeaders.Contains site then recordPromotion site true
             let! command = runWith $"site {site}: site recover" "site recover --yes" [ "--data-dir"; sites.Hosts[site].DataDirectory ]
             do! start site
-            do! verify (isAlone && wasLeader) command (leads site)
+            do! verify (isAlone && wasLeader) command (observeLeadership site)
         }
 
     let rebuild site leader =
         task {
             do! sites.Hosts[site].Kill()
             sites.Wipe(site, leader)
-            note (Wiped site)
+            record (Wiped site)
             do! start site
         }
 
     let rollBack site =
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let host = sites.Hosts[site]
-            let copy (source: string) (target: string) = Machine.must "cp" [ "-a"; source; target ] |> ignore
+            let copy (source: string) (target: string) = Machine.runOrFail "cp" [ "-a"; source; target ] |> ignore
             do! host.Kill()
-            copy host.DataDirectory (scratch.Sub "data")
+            copy host.DataDirectory (scratch.PathOf "data")
             do! start site
-            let! _ = leads site ()
-            do! letClientsWork ()
+            let! _ = observeLeadership site ()
+            do! waitForWrites ()
             do! host.Kill()
             host.Wipe()
-            copy (scratch.Sub "data") host.DataDirectory
+            copy (scratch.PathOf "data") host.DataDirectory
             wasRolledBack <- true
             do! start site
         }
@@ -258,11 +258,11 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
                 for site in sites.Endpoints do
                     do! sites.Cut site.Site
             }
-        | Slow role -> sites.Slow(siteOf role, 100L)
+        | Slow role -> sites.Throttle(siteOf role, 100L)
         | Kill role ->
             task {
                 // Beside a command: when that has had time to start.
-                if not isAlone then do! letClientsWork ()
+                if not isAlone then do! waitForWrites ()
                 do! sites.Hosts[siteOf role].Kill()
             }
         | Start role -> start (siteOf role)
@@ -275,14 +275,14 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
         | Restore role -> restore isAlone (siteOf role)
         | Recreate role -> recreate isAlone (siteOf role)
         | Revert role -> revert isAlone (siteOf role)
-        | Adopt role -> adopt (siteOf role) Layout.kept
+        | Adopt role -> adopt (siteOf role) Layout.permanentTable
         | Revoke role -> revoke (siteOf role)
         | Recover role -> recover isAlone (siteOf role)
         | RollBack role -> rollBack (siteOf role)
         | Together(first, second) -> Task.WhenAll(perform siteOf false first, perform siteOf false second)
 
     /// Writes a new value to each table at the only leader site. Returns that site if all sites show the values soon.
-    let agreement () =
+    let tryConverge () =
         task {
             let! leading = sites.Endpoints |> List.map (fun site -> isLeader site.Site) |> Task.WhenAll
 
@@ -295,7 +295,7 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
                     try
                         let! _ = (table leader name :> ITableClient).Put(key, value)
                         ()
-                    with :? RpcException as e when e.StatusCode = StatusCode.NotFound && name = Layout.recreated ->
+                    with :? RpcException as e when e.StatusCode = StatusCode.NotFound && name = Layout.recreatedTable ->
                         let request = V1.CreateTableRequest(Name = name)
 
                         let! _ =
@@ -308,29 +308,29 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
 
                     for site in sites.Endpoints do
                         if isAgreed then
-                            let! shown =
-                                ask 3.0 (fun () ->
+                            let! seen =
+                                poll 3.0 (fun () ->
                                     task {
                                         let! listing = (table site.Site name).List V1.Consistency.Local
                                         return listing.Content.TryFind key |> Option.filter ((=) value)
                                     })
 
-                            isAgreed <- shown.IsSome
+                            isAgreed <- seen.IsSome
                             if wasRolledBack && not isAgreed then do! adoptFenced site.Site
 
                 return if isAgreed then Some leader else None
             | _ -> return None
         }
 
-    member _.LetClientsWork() = letClientsWork ()
+    member _.WaitForWrites() = waitForWrites ()
 
     /// Makes all sites witnesses.
-    member _.NameWitnesses(leader: int) : Task =
-        let names = sites.Endpoints |> List.map (_.Site >> Place.siteName) |> String.concat ","
-        Patience.until journal "the first witnesses" (fun () -> run leader $"site witnesses {names} --yes")
+    member _.SetWitnesses(leader: int) : Task =
+        let names = sites.Endpoints |> List.map (_.Site >> NodeId.siteName) |> String.concat ","
+        Wait.until journal "the first witnesses" (fun () -> run leader $"site witnesses {names} --yes")
 
     /// Performs the steps of an episode that begins with this leader site.
-    member _.Play(steps: Step list, leader: int) =
+    member _.Run(steps: Step list, leader: int) =
         let siteOf role =
             match role with
             | Leader -> leader
@@ -339,50 +339,50 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
 
         task {
             for step in steps do
-                journal.Say(Steps.show [ step ])
+                journal.Log(Steps.show [ step ])
                 do! perform siteOf true step
-                do! letClientsWork ()
+                do! waitForWrites ()
         }
 
     /// Heals all faults, and waits until all sites follow one leader site. Returns that; None and a finding if they do not.
-    member _.Settle() =
+    member _.Converge() =
         task {
             do! sites.Heal()
             do! Task.WhenAll [ for site in sites.Endpoints -> start site.Site ]
-            let! leader = Patience.until journal "the agreement of all sites on one leader site and its writes" agreement
+            let! leader = Wait.until journal "the agreement of all sites on one leader site and its writes" tryConverge
 
             for leader in Option.toList leader do
-                journal.Say $"all sites follow site {leader}"
-                mayLead <- set [ leader ]
+                journal.Log $"all sites follow site {leader}"
+                possibleLeaders <- set [ leader ]
                 replaced <- Set.empty
-                note Met
+                record Met
 
             return leader
         }
 
     /// Records the final state of caches, tokens and backups. All sites must agree, and only the caches may still run.
-    member _.Conclude(leader: int, caches: Cache list) =
+    member _.RecordFinalState(leader: int, caches: Cache list) =
         task {
-            let limit = journal.Clock.Seconds + soon
+            let deadline = journal.Clock.Seconds + effectTimeout
 
             /// Records an observation when it is as expected, or when the time is up.
-            let conclude (by: string) (look: unit -> Task<Event * bool>) =
+            let recordFinal (actor: string) (observe: unit -> Task<Event * bool>) =
                 task {
                     let! event =
-                        ask (2.0 * soon) (fun () ->
+                        poll (2.0 * effectTimeout) (fun () ->
                             task {
-                                let! event, isExpected = look ()
-                                return if isExpected || journal.Clock.Seconds > limit then Some event else None
+                                let! event, isExpected = observe ()
+                                return if isExpected || journal.Clock.Seconds > deadline then Some event else None
                             })
 
                     match event with
-                    | Some event -> history.Add(by, history.Now, event)
-                    | None -> journal.Finds $"{by}: no answer in the end"
+                    | Some event -> history.Add(actor, history.Now, event)
+                    | None -> journal.AddFinding $"{actor}: no answer in the end"
                 }
 
             for cache in caches do
                 do!
-                    conclude cache.Name (fun () ->
+                    recordFinal cache.Name (fun () ->
                         task {
                             let! actual = (table leader cache.Table).List V1.Consistency.Global
                             let copy = cache.Copy
@@ -393,7 +393,7 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
                 for owner, token in tokens.Guests do
                     if history.Entries |> List.exists (fun entry -> entry.Event = Revoked owner) then
                         do!
-                            conclude site.Name (fun () ->
+                            recordFinal site.Name (fun () ->
                                 task {
                                     let! isAccepted = Tokens.isAccepted site token
                                     return TokenAtEnd(site.Site, owner, isAccepted), not isAccepted
@@ -402,8 +402,21 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
             // The first backup is made without faults, and restores use it.
             for id, backup in List.ofSeq (Seq.indexed backups |> Seq.filter (fst >> (<) 0) |> Seq.map snd) do
                 let name = $"copy-{backup.During.Began}"
-                let line = [ "backup"; "restore"; backupPlace; "--backup"; id; "--tables"; Layout.kept; "--as"; name; "--timeout"; "60s" ]
+
+                let line =
+                    [ "backup"
+                      "restore"
+                      backupLocation
+                      "--backup"
+                      id
+                      "--tables"
+                      Layout.permanentTable
+                      "--as"
+                      name
+                      "--timeout"
+                      "60s" ]
+
                 let! result = execute (line @ connection leader)
-                let! listing = if result.ExitCode = 0 then current leader name else Task.FromResult None
+                let! listing = if result.ExitCode = 0 then readGlobal leader name else Task.FromResult None
                 history.Add(backup.Line, backup.During, Verified(Restores listing))
         }

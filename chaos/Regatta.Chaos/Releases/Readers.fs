@@ -19,11 +19,11 @@ type ReleaseContext =
     }
 
     /// A reading of the alias that ends now.
-    member context.Reading(client: string, node: Place, began: int64, source: Source, listing: Listing) =
+    member context.Reading(client: string, node: NodeId, startedAt: int64, source: Source, listing: Listing) =
         { Client = client
           Node = node
           Ring = context.Rings[node.Site]
-          Period = { Began = began; Ended = context.Recorder.Now }
+          Period = { Began = startedAt; Ended = context.Recorder.Now }
           Source = source
           Session = None
           Staleness = None
@@ -36,17 +36,17 @@ type Reader(name: string, context: ReleaseContext) =
     let mutable session = Interlocked.Increment &sessions.contents
     let mutable token = ""
 
-    member _.Read(draw: Random, node: Place) =
+    member _.Read(rng: Random, node: NodeId) =
         task {
-            let level, source = Nemesis.one draw levels
-            let inSession = draw.Next 2 = 0
+            let level, source = Nemesis.pick rng levels
+            let inSession = rng.Next 2 = 0
 
             let request =
-                V1.RangeRequest(Table = Calls.bytes Flags.table, Key = Calls.first, RangeEnd = Calls.afterLast, Consistency = level)
+                V1.RangeRequest(Table = Calls.bytes Flags.table, Key = Calls.startKey, RangeEnd = Calls.endKey, Consistency = level)
 
-            let options = Calls.within 0.5 ""
+            let options = Calls.withTimeout 0.5 ""
             if inSession then (nonNull options.Headers).Add("regatta-session", token)
-            let began = context.Recorder.Now
+            let startedAt = context.Recorder.Now
 
             try
                 use call = V1.KV.KVClient(context.Sites.V1 node).RangeAsync(request, options)
@@ -54,8 +54,8 @@ type Reader(name: string, context: ReleaseContext) =
                 let trailer (key: string) = call.GetTrailers().GetValue key |> Option.ofObj
                 if inSession then token <- defaultArg (trailer "regatta-session") token
 
-                context.Recorder.Saw
-                    { context.Reading(name, node, began, source, Calls.listing reply) with
+                context.Recorder.RecordReading
+                    { context.Reading(name, node, startedAt, source, Calls.toListing reply) with
                         Session = if inSession then Some session else None
                         Staleness = trailer "regatta-staleness-ms" |> Option.map (fun text -> int64 text * 1000L) }
             with :? RpcException as e when e.StatusCode = StatusCode.FailedPrecondition ->
@@ -71,53 +71,53 @@ type AliasCache(name: string, connect: Endpoint -> ITableClient, context: Releas
     member _.Content = copy |> Option.map _.Content
 
     /// Watches for some time. Lists the table if it has no copy, or if the watch ends as "compacted".
-    member _.Follow(node: Place, limit: TimeSpan) =
+    member _.Follow(node: NodeId, duration: TimeSpan) =
         task {
             let client = connect (context.Sites.Endpoint node)
-            let began = context.Recorder.Now
+            let startedAt = context.Recorder.Now
 
-            let keep source listing =
+            let update source listing =
                 copy <- Some listing
-                context.Recorder.Saw(context.Reading(name, node, began, source, listing))
+                context.Recorder.RecordReading(context.Reading(name, node, startedAt, source, listing))
 
             let apply (changes: Change list) =
                 for _, ofRevision in changes |> List.groupBy (fun (revision, _, _) -> revision) do
-                    keep (Watched copy.Value) (List.fold Calls.applied copy.Value ofRevision)
+                    update (Watched copy.Value) (List.fold Calls.applyChange copy.Value ofRevision)
 
             if copy.IsSome then
-                use ending = new CancellationTokenSource(limit)
-                let! isCompacted = client.Watch(copy.Value.Revision, apply, ending.Token)
+                use cts = new CancellationTokenSource(duration)
+                let! isCompacted = client.Watch(copy.Value.Revision, apply, cts.Token)
                 if isCompacted then copy <- None
 
             if copy.IsNone then
                 let! listing = client.List()
-                keep LocalRead listing
+                update LocalRead listing
         }
 
 /// The clients of a run: a reader and two caches at each site, and the same again moving between all sites.
 type Readers(context: ReleaseContext, seeds: Random) =
     let mutable isStopped = false
 
-    let repeat (nodes: Place list) (longestPause: float) (work: Random * Place -> Task<unit>) : Task =
-        let draw = Random(seeds.Next())
+    let repeat (nodes: NodeId list) (maxPause: float) (work: Random * NodeId -> Task<unit>) : Task =
+        let rng = Random(seeds.Next())
 
         task {
             while not isStopped do
-                let! _ = Calls.attempt (fun () -> work (draw, Nemesis.one draw nodes))
-                do! Task.Delay(Nemesis.between draw 0.0 longestPause, TimeProvider.System)
+                let! _ = Calls.tryCall (fun () -> work (rng, Nemesis.pick rng nodes))
+                do! Task.Delay(Nemesis.randomDuration rng 0.0 maxPause, TimeProvider.System)
         }
 
     let caches (kind: string) =
         [ AliasCache($"{kind} v1 cache", (fun node -> V1Table(node, Flags.table, "")), context)
           AliasCache($"{kind} etcd cache", (fun node -> EtcdTable(node, Flags.table, "")), context) ]
 
-    let start (kind: string) (nodes: Place list) (caches: AliasCache list) =
+    let start (kind: string) (nodes: NodeId list) (caches: AliasCache list) =
         let reader = Reader($"{kind} reader", context)
 
         [ repeat nodes 0.12 reader.Read
           // The pauses let a cache fall behind, so that it may resume from before an aborted release.
           for cache in caches do
-              repeat nodes 0.3 (fun (draw, node) -> cache.Follow(node, Nemesis.between draw 0.1 0.5)) ]
+              repeat nodes 0.3 (fun (rng, node) -> cache.Follow(node, Nemesis.randomDuration rng 0.1 0.5)) ]
 
     let roaming = caches "roaming"
 

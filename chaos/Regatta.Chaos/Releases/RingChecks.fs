@@ -6,7 +6,7 @@ open Regatta.Chaos.Operators
 let precedes (first: Period) (second: Period) = first.Ended < second.Began
 
 /// The forced promotions, with their sites, that may have discarded something before `later` ended. Once the sites converge, it is safe.
-let threats (run: Timeline) (earlier: Period) (later: Period) =
+let lossyPromotions (run: Timeline) (earlier: Period) (later: Period) =
     let convergesBetween first second =
         run.Actions
         |> List.exists (fun action -> action.Act.IsConverged && precedes first action.Time && precedes action.Time second)
@@ -49,7 +49,7 @@ let isAtOrAfter (first: Reading) (second: Reading) =
     slot first.Listing = slot second.Listing && second.Listing.Revision >= first.Listing.Revision
 
 /// A node serves the staged table itself until it has its ring. That is a step back only if the ring has different content.
-let private goesBack (run: Timeline) (first: Reading) (second: Reading) =
+let private regresses (run: Timeline) (first: Reading) (second: Reading) =
     if
         slot first.Listing = 0L
         && (first.Source.IsLocalRead || first.Source.IsWatched)
@@ -66,28 +66,28 @@ let private goesBack (run: Timeline) (first: Reading) (second: Reading) =
         && not (isSplit run first.Period || isSplit run second.Period)
 
 /// Finds the selected reads that are older than an earlier reading that they must reflect.
-let private ordered (run: Timeline) (selects: Reading -> bool) (mustReflect: Reading -> Reading -> bool) =
+let private staleReads (run: Timeline) (selects: Reading -> bool) (mustReflect: Reading -> Reading -> bool) =
     [ for read in List.filter selects run.Readings do
-          let isMissed (earlier: Reading) = precedes earlier.Period read.Period && mustReflect read earlier && goesBack run earlier read
+          let isMissed (earlier: Reading) = precedes earlier.Period read.Period && mustReflect read earlier && regresses run earlier read
 
           for earlier in Option.toList (List.tryFind isMissed run.Readings) do
               $"{read} is older than {earlier}" ]
 
 /// G2.
 let siteReads (run: Timeline) =
-    ordered run _.Source.IsSiteRead (fun read earlier ->
+    staleReads run _.Source.IsSiteRead (fun read earlier ->
         earlier.Ring = read.Ring && earlier.Node.Site = read.Node.Site && not earlier.Source.IsGlobalRead)
 
 /// G3. A session that moves to another ring must be refused rather than shown other content.
-let sessions (run: Timeline) = ordered run _.Session.IsSome (fun read earlier -> earlier.Session = read.Session)
+let sessions (run: Timeline) = staleReads run _.Session.IsSome (fun read earlier -> earlier.Session = read.Session)
 
 /// G5.
 let staleness (run: Timeline) =
-    ordered run (fun read -> read.Staleness.IsSome && not (isSplit run read.Period)) (fun read earlier ->
+    staleReads run (fun read -> read.Staleness.IsSome && not (isSplit run read.Period)) (fun read earlier ->
         earlier.Ring = read.Ring && earlier.Period.Ended < read.Period.Began - read.Staleness.Value)
 
 /// G6.
-let globalReads (run: Timeline) = ordered run (isLinearizable run) (fun read earlier -> earlier.Ring = read.Ring)
+let globalReads (run: Timeline) = staleReads run (isLinearizable run) (fun read earlier -> earlier.Ring = read.Ring)
 
 /// G8: revisions increase, and a watch skips no change that another client saw.
 let watches (run: Timeline) =
@@ -105,7 +105,7 @@ let watches (run: Timeline) =
 
 let private entries (run: Timeline) : Entry list =
     [ for reading in run.Readings ->
-          { By = $"{reading.Client} in {Flags.rings[reading.Ring]}"
+          { Actor = $"{reading.Client} in {Flags.rings[reading.Ring]}"
             During = reading.Period
             Event = (if reading.Source.IsWatched then Cached else Listed) (Flags.table, reading.Listing) } ]
 

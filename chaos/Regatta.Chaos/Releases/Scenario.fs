@@ -79,9 +79,9 @@ module Scenario =
           nth steps (2L * int64 seed + 1L) ]
 
     /// A table of how often each step met each fault.
-    let coverage (met: Episode list) =
+    let coverage (covered: Episode list) =
         let row (title: string) (cells: string list) = title.PadRight 20 + String.concat "" [ for cell in cells -> cell.PadLeft 9 ]
-        let count episode = met |> List.filter ((=) episode) |> List.length |> string
+        let count episode = covered |> List.filter ((=) episode) |> List.length |> string
         let cell fault step = String.concat "/" [ for timing in timings -> count { Step = step; Fault = fault; Timing = timing } ]
 
         [ row "before/during/after" (List.map string (ReleaseStep.Init :: steps))

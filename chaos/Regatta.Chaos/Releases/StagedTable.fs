@@ -8,10 +8,10 @@ open Regatta.Chaos.Operators
 open Regatta.Protocol
 open Regatta.Protocol.Channels
 
-let releases (sites: RingSites) (node: Place) = V1Ext.Releases.ReleasesClient(sites.V1 node)
+let releases (sites: RingSites) (node: NodeId) = V1Ext.Releases.ReleasesClient(sites.V1 node)
 
 /// None if the table is not staged.
-let status (sites: RingSites) (node: Place) =
+let status (sites: RingSites) (node: NodeId) =
     task {
         try
             let! status =
@@ -31,7 +31,7 @@ let identify (status: V1Ext.ReleaseStatus) (id: int64) =
     | _ -> ReleaseChecks.initial
 
 /// Writes a version in one transaction, and returns its revision.
-let write (sites: RingSites) (node: Place) (table: string) (version: int) =
+let write (sites: RingSites) (node: NodeId) (table: string) (version: int) =
     let request = V1.TxnRequest(Table = Calls.bytes table)
 
     for key, value in Flags.writes version do
@@ -45,48 +45,48 @@ let write (sites: RingSites) (node: Place) (table: string) (version: int) =
         return int64 reply.Header.Revision
     }
 
-let private list (sites: RingSites) (node: Place) (table: string) = V1Table(sites.Endpoint node, table, "").List V1.Consistency.Site
+let private list (sites: RingSites) (node: NodeId) (table: string) = V1Table(sites.Endpoint node, table, "").List V1.Consistency.Site
 
-let private inspect (context: ReleaseContext) (node: Place) (ring: int) (table: string) =
+let private inspect (context: ReleaseContext) (node: NodeId) (ring: int) (table: string) =
     task {
-        let began = context.Recorder.Now
+        let startedAt = context.Recorder.Now
         let! listing = list context.Sites node table
 
-        context.Recorder.Saw
-            { context.Reading($"operator, of {table}", node, began, SiteRead, listing) with
+        context.Recorder.RecordReading
+            { context.Reading($"operator, of {table}", node, startedAt, SiteRead, listing) with
                 Ring = ring }
 
         return listing
     }
 
 /// Reads and records every ring by its own name, which does not depend on the alias.
-let rings (context: ReleaseContext) (node: Place) = Task.WhenAll [ for ring in 0..2 -> inspect context node ring (Flags.ringTable ring) ]
+let rings (context: ReleaseContext) (node: NodeId) = Task.WhenAll [ for ring in 0..2 -> inspect context node ring (Flags.ringTable ring) ]
 
 /// Waits until each ring has the release that the status names, and all nodes agree with the leader site.
 let converge (context: ReleaseContext) =
     let sites = context.Sites
 
-    let view (node: Place) =
+    let view (node: NodeId) =
         task {
             let ring = context.Rings[node.Site]
             let! role = V1Ext.Site.SiteClient(sites.V1 node).FollowingAsync(V1Ext.FollowingRequest(), Calls.options "").ResponseAsync
             let! status = status sites node
-            let! held = rings context node
+            let! listings = rings context node
             let! alias = inspect context node ring Flags.table
             let! draft = list sites node Flags.draft
 
             let isConsistent (status: V1Ext.ReleaseStatus) =
                 role.IsFollower = (node.Site <> sites.LeaderSite)
-                && alias.Content = held[ring].Content
-                && (status.Rings, held)
+                && alias.Content = listings[ring].Content
+                && (status.Rings, listings)
                    ||> Seq.forall2 (fun ring -> Flags.number Flags.versionKey >> (=) (identify status ring.Release).Version)
 
-            return status |> Option.filter isConsistent |> Option.map (fun status -> held, draft, List.ofSeq status.Log)
+            return status |> Option.filter isConsistent |> Option.map (fun status -> listings, draft, List.ofSeq status.Log)
         }
 
     let agreed () =
         task {
-            let began = context.Recorder.Now
+            let startedAt = context.Recorder.Now
             let! expected = view sites.LeaderNodes.Head
             let mutable agreed = expected
 
@@ -95,18 +95,18 @@ let converge (context: ReleaseContext) =
                     let! actual = view node
                     if actual <> expected then agreed <- None
 
-            if agreed.IsSome then context.Recorder.Did(Converged, began, true)
+            if agreed.IsSome then context.Recorder.RecordAction(Converged, startedAt, true)
             return Option.map ignore agreed
         }
 
-    sites.Until("agreement of all nodes on the status, the draft and the rings", agreed)
+    sites.WaitFor("agreement of all nodes on the status, the draft and the rings", agreed)
 
-let private change (sites: RingSites) (what: string) (isDone: StatusCode) (call: V1.Tables.TablesClient -> Task) =
+let private change (sites: RingSites) (what: string) (doneCode: StatusCode) (call: V1.Tables.TablesClient -> Task) =
     let attempt () =
         task {
             try
                 do! call (V1.Tables.TablesClient(sites.V1 sites.LeaderNodes.Head))
-            with :? RpcException as e when e.StatusCode = isDone ->
+            with :? RpcException as e when e.StatusCode = doneCode ->
                 ()
         }
 
@@ -114,7 +114,7 @@ let private change (sites: RingSites) (what: string) (isDone: StatusCode) (call:
 
 let delete (sites: RingSites) (table: string) =
     change sites $"the deletion of {table}" StatusCode.NotFound (fun tables ->
-        tables.DeleteAsync(V1.DeleteTableRequest(Name = table), Calls.within 10.0 "").ResponseAsync)
+        tables.DeleteAsync(V1.DeleteTableRequest(Name = table), Calls.withTimeout 10.0 "").ResponseAsync)
 
 /// Replaces the table of the previous run, and waits until every node has version 0. The name stays, because it has the etcd port.
 let recreate (sites: RingSites) =
@@ -125,14 +125,14 @@ let recreate (sites: RingSites) =
             match! status sites leader with
             | Some _ ->
                 let request = V1Ext.RemoveReleasesRequest(Table = Flags.table, DiscardDraft = true)
-                do! (releases sites leader).RemoveAsync(request, Calls.within 30.0 "").ResponseAsync :> Task
+                do! (releases sites leader).RemoveAsync(request, Calls.withTimeout 30.0 "").ResponseAsync :> Task
             | None -> ()
         }
 
     let arrived (revision: int64) () =
         task {
-            let! all = Task.WhenAll [ for node in sites.Nodes -> list sites node Flags.table ]
-            return if all |> Array.forall (fun listing -> listing.Revision >= revision) then Some() else None
+            let! listings = Task.WhenAll [ for node in sites.Nodes -> list sites node Flags.table ]
+            return if listings |> Array.forall (fun listing -> listing.Revision >= revision) then Some() else None
         }
 
     task {
@@ -141,8 +141,8 @@ let recreate (sites: RingSites) =
 
         do!
             change sites "a new table" StatusCode.AlreadyExists (fun tables ->
-                tables.CreateAsync(V1.CreateTableRequest(Name = Flags.table), Calls.within 30.0 "").ResponseAsync)
+                tables.CreateAsync(V1.CreateTableRequest(Name = Flags.table), Calls.withTimeout 30.0 "").ResponseAsync)
 
         let! revision = sites.Retry("the first write", fun () -> write sites leader Flags.table 0)
-        do! sites.Until("the new table on every node", arrived revision)
+        do! sites.WaitFor("the new table on every node", arrived revision)
     }

@@ -39,7 +39,7 @@ type Source =
 /// The content of a ring as one client saw it. Times are in microseconds. For a watch, the period begins when it was opened.
 type Reading =
     { Client: string
-      Node: Place
+      Node: NodeId
       Ring: int
       Period: Period
       Source: Source
@@ -53,7 +53,7 @@ type Reading =
     override reading.ToString() =
         let source = if reading.Source.IsWatched then "watch" else string reading.Source
 
-        $"{reading.Client} ({source} of {Flags.rings[reading.Ring]} on {Place.name reading.Node} at %.3f{float reading.Period.Ended / 1e6} s: "
+        $"{reading.Client} ({source} of {Flags.rings[reading.Ring]} on {NodeId.name reading.Node} at %.3f{float reading.Period.Ended / 1e6} s: "
         + $"version {reading.Version}, hotfix {reading.Hotfix}, revision {reading.Listing.Revision})"
 
 /// Releases are numbered in the order in which the operator asked for them. A rollback repeats an earlier version.
@@ -73,7 +73,7 @@ type Act =
     | Hotfixed of number: int
     /// The status named this release as the stable one.
     | Completed of Release
-    | Killed of Place
+    | Killed of NodeId
     | SitePromoted of site: int * isForced: bool
     /// All nodes agreed with the leader site.
     | Converged
@@ -98,10 +98,10 @@ type TimelineRecorder(clock: RunClock, bake: TimeSpan) =
     member _.Now = clock.Now
     member _.Bake = bake
     member _.Timeline = { Bake = bake; Actions = List.ofSeq actions; Readings = List.ofSeq readings }
-    member _.Saw(reading: Reading) = readings.Enqueue reading
+    member _.RecordReading(reading: Reading) = readings.Enqueue reading
 
-    member _.Did(act: Act, began: int64, isAcknowledged: bool) =
+    member _.RecordAction(act: Act, startedAt: int64, isAcknowledged: bool) =
         actions.Enqueue
             { Act = act
-              Time = { Began = began; Ended = clock.Now }
+              Time = { Began = startedAt; Ended = clock.Now }
               IsAcknowledged = isAcknowledged }

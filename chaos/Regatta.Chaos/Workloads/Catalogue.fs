@@ -16,7 +16,7 @@ module Workloads =
           Leases.keys
           Leases.locks ]
 
-    let watchers = 4
+    let watcherCount = 4
 
-    let watching =
+    let watchDescription =
         "watches of the whole table that switch between nodes of all sites, and must get every change once and in order"

@@ -5,24 +5,24 @@ open System.Threading.Tasks
 open Regatta.Spec
 
 let private register number = Client.key $"reg/{number:D2}"
-let private keys = 12
+let private keyCount = 12
 
 let registers =
     { Name = "register"
-      What = "puts, linearizable reads and deletes of a few keys, at any node of the leader site"
+      Description = "puts, linearizable reads and deletes of a few keys, at any node of the leader site"
       Clients = 6
       Run =
         fun _ client ->
             let mode = CallMode.plain "register"
 
-            Client.forever client (fun () ->
+            Client.repeat client (fun () ->
                 task {
-                    let key = register (client.Draw.Next keys)
+                    let key = register (client.Rng.Next keyCount)
 
                     let request =
-                        match client.Draw.Next 20 with
-                        | draw when draw < 8 -> Request.Write(Command.Put { Key = key; Value = Client.value client ""; PrevKv = draw < 3 })
-                        | draw when draw < 10 -> Request.Write(Command.Delete { Range = KeyRange.single key; PrevKv = true; Count = true })
+                        match client.Rng.Next 20 with
+                        | roll when roll < 8 -> Request.Write(Command.Put { Key = key; Value = Client.value client ""; PrevKv = roll < 3 })
+                        | roll when roll < 10 -> Request.Write(Command.Delete { Range = KeyRange.single key; PrevKv = true; Count = true })
                         | _ -> Client.read (KeyRange.single key)
 
                     let! _ = Client.call client mode request
@@ -32,21 +32,21 @@ let registers =
 
 let compareAndSwap =
     { Name = "cas"
-      What = "keys are read and then written if they have not changed, by concurrent clients"
+      Description = "keys are read and then written if they have not changed, by concurrent clients"
       Clients = 3
       Run =
         fun _ client ->
             let mode = CallMode.plain "cas"
 
-            Client.forever client (fun () ->
+            Client.repeat client (fun () ->
                 task {
-                    let key = Client.key $"cas/{client.Draw.Next 3}"
+                    let key = Client.key $"cas/{client.Rng.Next 3}"
 
                     match! Client.call client mode (Client.read (KeyRange.single key)) with
                     | None -> ()
                     | Some before ->
                         let change =
-                            { Compares = [ Client.unchanged key (List.tryHead (Client.found before)) ]
+                            { Compares = [ Client.unchanged key (List.tryHead (Client.kvs before)) ]
                               Success = [ Client.put key (Client.value client ""); Client.get key ]
                               Failure = [ Client.get key ] }
 

@@ -13,24 +13,24 @@ namespace Regatta.Api.Etcd;
 /// Serves the etcd key-value and lease calls that follower sites forward to the leader site. Unlike an etcd port, which serves a single
 /// table, this service takes the table name from each request.
 /// </summary>
-internal sealed class EtcdForwardedService(EtcdServices services, FollowerRequests requests, ServedTables tables)
+internal sealed class EtcdForwardedService(EtcdServiceFactory services, SiteRequestHandler requests, ServedTables tables)
     : Protocol.V1Ext.Etcd.EtcdBase
 {
     public override async Task<EtcdReply> Call(EtcdCall request, ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
-        call.HasEtcdRules = true;
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        call.HasEtcdSemantics = true;
         await requests.AdmitAsync(call, request.Table);
         EtcdReply reply;
         try
         {
-            reply = await RunAsync(request, services.Kv(request.Table), services.Leases(request.Table), context);
+            reply = await RunAsync(request, services.CreateKvService(request.Table), services.CreateLeaseService(request.Table), context);
         }
-        catch (ServerException e) when (HasEtcdText(e.Error) && tables.Find(request.Table) is not null)
+        catch (ServerException e) when (HasEtcdErrorText(e.Error) && tables.Find(request.Table) is not null)
         {
             // Return the error inside the reply, so that the follower site can pass it on unchanged. etcd's clients recognize errors by
             // their exact text.
-            await call.EndAsync(e.Error);
+            await call.WriteAuditEntryAsync(e.Error);
             Status status = EtcdErrors.StatusOf(e.Error);
             reply = new()
             {
@@ -43,16 +43,16 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         ServedTable table = tables.Find(request.Table)
             ?? throw new ServerException(
                 ErrorKind.Unknown,
-                $"a node at the leader site stopped serving the table while it handled this call; {Failures.FateUnknown}");
+                $"a node at the leader site stopped serving the table while it handled this call; {RaftErrors.UnknownOutcomeMessage}");
         // Omit the revision from an error reply, because the client might not be authorized to see it.
-        reply.Header = V1Replies.Header(reply.Error is null ? table.Header() : table.Header(0));
+        reply.Header = V1ResponseMapper.ToResponseHeader(reply.Error is null ? table.Header() : table.Header(0));
         return reply;
     }
 
     // Whether the error is returned inside the reply, with etcd's error text. All other errors, including "table not found", are returned
     // as the status of the gRPC call, as in the native API.
-    private static bool HasEtcdText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
-        || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.Table.GetValueOrDefault(error.Kind) is not null);
+    private static bool HasEtcdErrorText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
+        || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.StatusByKind.GetValueOrDefault(error.Kind) is not null);
 
     private static async Task<EtcdReply> RunAsync(EtcdCall call, EtcdKvService kv, EtcdLeaseService leases, ServerCallContext context) =>
         call switch

@@ -12,56 +12,58 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Implements etcd's KV gRPC service for one table.</summary>
-internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadPipeline reads, EtcdOptions options) : KV.KVBase
+internal sealed class EtcdKvService(EtcdTableIdentity table, WritePipeline writes, ReadPipeline reads, EtcdOptions options) : KV.KVBase
 {
     public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
     {
-        ThrowOn(EtcdAdmission.Check(request));
-        ReadResult read = await ReadAsync(new Query.Sorted(EtcdRequests.Select(request)), request.Serializable, context);
-        return EtcdReplies.Range(read.Page!, table.Header(read.Header));
+        ThrowIfError(EtcdRequestValidator.Check(request));
+        ReadResult read = await ReadAsync(new Query.Sorted(EtcdRequestMapper.ToSelection(request)), request.Serializable, context);
+        return EtcdResponseMapper.ToRangeResponse(read.Page!, table.CreateResponseHeader(read.Header));
     }
 
     public override async Task RangeStream(
         RangeRequest request, IServerStreamWriter<RangeStreamResponse> responseStream, ServerCallContext context)
     {
-        ThrowOn(EtcdAdmission.Check(request));
-        GrpcCall call = GrpcCall.Of(context);
-        Query.Sorted query = new(EtcdRequests.Select(request));
-        await reads.IterateAsync(call, table.Name, query, RecencyOf(call, request.Serializable), (read, cancellationToken) =>
+        ThrowIfError(EtcdRequestValidator.Check(request));
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        Query.Sorted query = new(EtcdRequestMapper.ToSelection(request));
+        await reads.IterateAsync(call, table.Name, query, GetReadConsistency(call, request.Serializable), (read, cancellationToken) =>
         {
-            RangeResponse chunk = read.IsPartial ? EtcdReplies.Chunk(read.Page!) : EtcdReplies.Range(read.Page!, table.Header(read.Header));
+            RangeResponse chunk = read.HasMorePages
+                ? EtcdResponseMapper.ToRangeStreamChunk(read.Page!)
+                : EtcdResponseMapper.ToRangeResponse(read.Page!, table.CreateResponseHeader(read.Header));
             return responseStream.WriteAsync(new RangeStreamResponse { RangeResponse = chunk }, cancellationToken);
         });
     }
 
     public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
     {
-        ThrowOn(EtcdAdmission.Check(request));
-        WriteResult written = await WriteAsync(EtcdRequests.Put(request), context);
-        return EtcdReplies.Put(Commands.Replaced(written.Result), table.Header(written.Header));
+        ThrowIfError(EtcdRequestValidator.Check(request));
+        WriteResult result = await WriteAsync(EtcdRequestMapper.ToPutCommand(request), context);
+        return EtcdResponseMapper.ToPutResponse(Commands.GetPreviousRecord(result.Result), table.CreateResponseHeader(result.Header));
     }
 
     public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)
     {
-        ThrowOn(EtcdAdmission.Check(request));
-        WriteResult written = await WriteAsync(EtcdRequests.DeleteRange(request), context);
-        return EtcdReplies.DeleteRange((TxnOpResult.DeleteRange)((TxnResult)written.Result).Responses[0], table.Header(written.Header));
+        ThrowIfError(EtcdRequestValidator.Check(request));
+        WriteResult result = await WriteAsync(EtcdRequestMapper.ToDeleteCommand(request), context);
+        return EtcdResponseMapper.ToDeleteRangeResponse(
+            (TxnOpResult.DeleteRange)((TxnResult)result.Result).Responses[0], table.CreateResponseHeader(result.Header));
     }
 
     public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
     {
-        ThrowOn(EtcdAdmission.Check(request, (int)options.MaxTxnOperations));
-        TxnCommand txn = EtcdRequests.Txn(request);
+        ThrowIfError(EtcdRequestValidator.Check(request, (int)options.MaxTxnOperations));
+        TxnCommand txn = EtcdRequestMapper.ToTxn(request);
         if (!txn.IsReadOnly)
         {
-            WriteResult written = await WriteAsync(txn, context);
-            return EtcdReplies.Txn((TxnResult)written.Result, table.Header(written.Header));
+            WriteResult result = await WriteAsync(txn, context);
+            return EtcdResponseMapper.ToTxnResponse((TxnResult)result.Result, table.CreateResponseHeader(result.Header));
         }
 
         bool isSerializable = request.Success.Concat(request.Failure).All(static operation => operation.RequestRange.Serializable);
         ReadResult read = await ReadAsync(new Query.Transaction(txn), isSerializable, context);
-        return EtcdReplies.Txn(read.Txn!, table.Header(read.Header));
+        return EtcdResponseMapper.ToTxnResponse(read.Txn!, table.CreateResponseHeader(read.Header));
     }
 
     /// <summary>
@@ -69,9 +71,9 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     /// and automatically; see the changelog.max-bytes option.
     /// </summary>
     public override async Task<CompactionResponse> Compact(CompactionRequest request, ServerCallContext context) =>
-        new() { Header = table.Header((await WriteAsync(new CompactCommand(request.Revision), context)).Header) };
+        new() { Header = table.CreateResponseHeader((await WriteAsync(new CompactCommand(request.Revision), context)).Header) };
 
-    private static void ThrowOn(ServerError? error)
+    private static void ThrowIfError(ServerError? error)
     {
         if (error is not null)
             throw error.ToException();
@@ -83,7 +85,7 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     /// </summary>
     private async ValueTask<WriteResult> WriteAsync(TableCommand command, ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         try
         {
             return await writes.ExecuteAsync(call, table.Name, command);
@@ -97,11 +99,11 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
 
     private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
-        return reads.ExecuteAsync(call, table.Name, query, RecencyOf(call, isSerializable));
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        return reads.ExecuteAsync(call, table.Name, query, GetReadConsistency(call, isSerializable));
     }
 
     // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
-    private Recency RecencyOf(GrpcCall call, bool isSerializable) =>
+    private FreshnessRequirement GetReadConsistency(IncomingGrpcCall call, bool isSerializable) =>
         new(call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable);
 }

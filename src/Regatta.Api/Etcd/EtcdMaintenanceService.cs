@@ -13,18 +13,17 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Implements etcd's Maintenance gRPC service for one table.</summary>
-internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance maintenance, TableCopies copies)
+internal sealed class EtcdMaintenanceService(EtcdTableIdentity table, TableMaintenance maintenance, BackupStreamer copies)
     : Maintenance.MaintenanceBase
 {
     public override async Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
     {
-        TableHealth health = await maintenance.HealthAsync(GrpcCall.Of(context), table.Name);
-        ResponseHeader header = table.Header(health.Header);
+        TableHealth health = await maintenance.GetHealthAsync(IncomingGrpcCall.Of(context), table.Name);
+        ResponseHeader header = table.CreateResponseHeader(health.Header);
         return new StatusResponse
         {
             Header = header,
-            Version = EtcdReplies.Version,
+            Version = EtcdResponseMapper.ReportedEtcdVersion,
             DbSize = health.StoreBytes,
             DbSizeInUse = health.StoreBytes,
             Leader = (ulong)health.Header.LeaderNodeId,
@@ -42,65 +41,83 @@ internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance m
     public override async Task<AlarmResponse> Alarm(AlarmRequest request, ServerCallContext context)
     {
         bool needsAdmin = request.Action != AlarmRequest.Types.AlarmAction.Get;
-        return new() { Header = table.Header(await maintenance.AuthorizedHeaderAsync(GrpcCall.Of(context), table.Name, needsAdmin)) };
+        return new()
+        {
+            Header = table.CreateResponseHeader(
+            await maintenance.AuthorizeAndGetHeaderAsync(IncomingGrpcCall.Of(context), table.Name, needsAdmin))
+        };
     }
 
     /// <summary>Does nothing: RocksDB reclaims space in the background.</summary>
     public override async Task<DefragmentResponse> Defragment(DefragmentRequest request, ServerCallContext context) =>
-        new() { Header = table.Header(await maintenance.AuthorizedHeaderAsync(GrpcCall.Of(context), table.Name, needsAdmin: true)) };
+        new()
+        {
+            Header = table.CreateResponseHeader(
+            await maintenance.AuthorizeAndGetHeaderAsync(IncomingGrpcCall.Of(context), table.Name, needsAdmin: true))
+        };
 
     public override async Task<HashResponse> Hash(HashRequest request, ServerCallContext context)
     {
-        HashKVResponse newest = await HashKV(new HashKVRequest(), context);
-        return new HashResponse { Header = newest.Header, Hash = newest.Hash };
+        HashKVResponse latestHash = await HashKV(new HashKVRequest(), context);
+        return new HashResponse { Header = latestHash.Header, Hash = latestHash.Hash };
     }
 
     public override async Task<HashKVResponse> HashKV(HashKVRequest request, ServerCallContext context)
     {
-        (ReplyHeader header, ChainRead read) = await maintenance.ChainAsync(GrpcCall.Of(context), table.Name, request.Revision);
-        return new HashKVResponse { Header = table.Header(header), Hash = (uint)read.Chain.Value, CompactRevision = read.Oldest - 1 };
+        (ReplyHeader header, ChainHashLookup read) =
+            await maintenance.GetChainHashAsync(IncomingGrpcCall.Of(context), table.Name, request.Revision);
+        return new HashKVResponse
+        {
+            Header = table.CreateResponseHeader(header),
+            Hash = (uint)read.Chain.Value,
+            CompactRevision = read.OldestRevision - 1,
+        };
     }
 
     public override Task Snapshot(
         SnapshotRequest request, IServerStreamWriter<SnapshotResponse> responseStream, ServerCallContext context) =>
-        copies.ArchiveAsync(GrpcCall.Of(context), table.Name, (header, part, remaining, token) => responseStream.WriteAsync(
+        copies.ArchiveAsync(IncomingGrpcCall.Of(context), table.Name, (header, part, remaining, token) => responseStream.WriteAsync(
             new SnapshotResponse
             {
-                Header = table.Header(header),
+                Header = table.CreateResponseHeader(header),
                 RemainingBytes = (ulong)remaining,
                 Blob = ByteString.CopyFrom(part.Span),
             },
             token));
 
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) =>
-        new() { Header = table.Header(await maintenance.MoveLeaderAsync(GrpcCall.Of(context), table.Name, request.TargetID)) };
+        new()
+        {
+            Header =
+            table.CreateResponseHeader(await maintenance.MoveLeaderAsync(IncomingGrpcCall.Of(context), table.Name, request.TargetID))
+        };
 }
 
 /// <summary>Implements etcd's Cluster gRPC service: lists the nodes of this site as members.</summary>
-internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maintenance, SiteNodes site, Authorizer access)
+internal sealed class EtcdClusterService(EtcdTableIdentity table, TableMaintenance maintenance, NodeAdminClient site, Authorizer access)
     : Cluster.ClusterBase
 {
     public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context)
     {
-        access.AuthorizeListing(GrpcCall.Of(context));
+        access.AuthorizeListing(IncomingGrpcCall.Of(context));
         return new()
         {
-            Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)),
-            Members = { await Task.WhenAll(site.Members.Select(node => DescribeAsync(node, context.CancellationToken))) },
+            Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(IncomingGrpcCall.Of(context), table.Name)),
+            Members = { await Task.WhenAll(site.Members.Select(nodeId => DescribeMemberAsync(nodeId, context.CancellationToken))) },
         };
     }
 
-    private async Task<Member> DescribeAsync(long node, CancellationToken cancellationToken)
+    private async Task<Member> DescribeMemberAsync(long nodeId, CancellationToken cancellationToken)
     {
-        Protocol.V1.Member known = await site.LastKnownAsync(node, table.Name.ToStringUtf8(), cancellationToken);
-        return new Member { ID = (ulong)node, Name = known.Name, PeerURLs = { known.PeerURLs }, ClientURLs = { known.ClientURLs } };
+        Protocol.V1.Member member = await site.GetEtcdMemberAsync(nodeId, table.Name.ToStringUtf8(), cancellationToken);
+        return new Member { ID = (ulong)nodeId, Name = member.Name, PeerURLs = { member.PeerURLs }, ClientURLs = { member.ClientURLs } };
     }
 }
 
 /// <summary>
 /// Implements the part of etcd's Auth gRPC service that clients need to log in. Regatta's access rules replace etcd's users and roles.
 /// </summary>
-internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintenance, Authorizer access) : Auth.AuthBase
+internal sealed class EtcdAuthService(EtcdTableIdentity table, TableMaintenance maintenance, Authorizer access) : Auth.AuthBase
 {
     /// <summary>
     /// Reports whether authentication is enabled. Clients call this before logging in, so it needs no credentials. If authentication is
@@ -108,10 +125,10 @@ internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintena
     /// </summary>
     public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
-        return access.HasRules && !access.CallerOf(call).IsKnown
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        return access.HasRules && !access.GetCaller(call).IsAuthenticated
             ? new() { Header = new(), Enabled = true }
-            : new() { Header = table.Header(await maintenance.HeaderAsync(call, table.Name)), Enabled = access.HasRules };
+            : new() { Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(call, table.Name)), Enabled = access.HasRules };
     }
 
     /// <summary>
@@ -122,8 +139,8 @@ internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintena
     {
         if (!access.HasRules)
             throw ServerError.Precondition("etcdserver: authentication is not enabled").ToException();
-        GrpcCall call = GrpcCall.Of(context);
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         access.Authenticate(call, request.Name, request.Password);
-        return new() { Header = table.Header(await maintenance.HeaderAsync(call, table.Name)), Token = request.Password };
+        return new() { Header = table.CreateResponseHeader(await maintenance.GetHeaderAsync(call, table.Name)), Token = request.Password };
     }
 }

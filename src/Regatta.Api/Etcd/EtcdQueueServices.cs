@@ -9,14 +9,14 @@ using Regatta.Server.Kv.Leases;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Implements etcd's Lock gRPC service for one table.</summary>
-internal sealed class EtcdLockService(EtcdTable table, WaitQueue queue, EtcdKvService kv) : Protocol.Etcd.Lock.LockBase
+internal sealed class EtcdLockService(EtcdTableIdentity table, LockAndElectionQueue queue, EtcdKvService kv) : Protocol.Etcd.Lock.LockBase
 {
     public override async Task<LockResponse> Lock(LockRequest request, ServerCallContext context)
     {
-        (ReplyHeader header, QueuePlace place) =
-            await queue.WaitAsync(GrpcCall.Of(context), table.Name, request.Name, request.Lease, value: default, leavesOnFailure: true);
-        return new LockResponse { Header = table.Header(header), Key = WireBytes.Bytes(place.Key) };
+        (ReplyHeader header, LockQueueEntry position) =
+            await queue.AcquireAsync(
+                IncomingGrpcCall.Of(context), table.Name, request.Name, request.Lease, value: default, leavesOnFailure: true);
+        return new LockResponse { Header = table.CreateResponseHeader(header), Key = WireBytes.Wrap(position.Key) };
     }
 
     public override async Task<UnlockResponse> Unlock(UnlockRequest request, ServerCallContext context) =>
@@ -24,41 +24,47 @@ internal sealed class EtcdLockService(EtcdTable table, WaitQueue queue, EtcdKvSe
 }
 
 /// <summary>Implements etcd's Election gRPC service for one table, with the error texts that etcd's clients expect.</summary>
-internal sealed class EtcdElectionService(EtcdTable table, WaitQueue queue) : Election.ElectionBase
+internal sealed class EtcdElectionService(EtcdTableIdentity table, LockAndElectionQueue queue) : Election.ElectionBase
 {
     public override async Task<CampaignResponse> Campaign(CampaignRequest request, ServerCallContext context)
     {
-        (ReplyHeader header, QueuePlace place) =
-            await queue.WaitAsync(
-                GrpcCall.Of(context), table.Name, request.Name, request.Lease, request.Value.Memory, leavesOnFailure: true);
-        LeaderKey key = new() { Name = request.Name, Key = WireBytes.Bytes(place.Key), Rev = place.CreateRevision, Lease = place.Lease };
-        return new CampaignResponse { Header = table.Header(header), Leader = key };
+        (ReplyHeader header, LockQueueEntry position) =
+            await queue.AcquireAsync(
+                IncomingGrpcCall.Of(context), table.Name, request.Name, request.Lease, request.Value.Memory, leavesOnFailure: true);
+        LeaderKey key =
+            new() { Name = request.Name, Key = WireBytes.Wrap(position.Key), Rev = position.CreateRevision, Lease = position.Lease };
+        return new CampaignResponse { Header = table.CreateResponseHeader(header), Leader = key };
     }
 
     public override async Task<ProclaimResponse> Proclaim(ProclaimRequest request, ServerCallContext context) =>
-        await queue.ProclaimAsync(GrpcCall.Of(context), table.Name, Place(request.Leader), request.Value.Memory) is { } header
-            ? new ProclaimResponse { Header = table.Header(header) }
+        await queue.ProclaimAsync(
+            IncomingGrpcCall.Of(context), table.Name, ToQueuePosition(request.Leader), request.Value.Memory) is { } header
+            ? new ProclaimResponse { Header = table.CreateResponseHeader(header) }
             : throw new ServerException(ErrorKind.Unknown, "election: not leader");
 
     public override async Task<LeaderResponse> Leader(LeaderRequest request, ServerCallContext context) =>
-        await queue.FirstAsync(GrpcCall.Of(context), table.Name, request.Name) is (var header, { } first)
-            ? Leader(header, first)
+        await queue.GetHolderAsync(IncomingGrpcCall.Of(context), table.Name, request.Name) is (var header, { } leader)
+            ? ToLeaderResponse(header, leader)
             : throw new ServerException(ErrorKind.Unknown, "election: no leader");
 
     public override async Task Observe(LeaderRequest request, IServerStreamWriter<LeaderResponse> responseStream, ServerCallContext context)
     {
-        await foreach ((ReplyHeader header, KeyRecord first) in queue.ObserveAsync(GrpcCall.Of(context), table.Name, request.Name))
-            await responseStream.WriteAsync(Leader(header, first), context.CancellationToken);
+        await foreach ((ReplyHeader header, KeyRecord leader) in queue.ObserveAsync(IncomingGrpcCall.Of(context), table.Name, request.Name))
+            await responseStream.WriteAsync(ToLeaderResponse(header, leader), context.CancellationToken);
     }
 
     public override async Task<ResignResponse> Resign(ResignRequest request, ServerCallContext context) =>
-        new() { Header = table.Header(await queue.LeaveAsync(GrpcCall.Of(context), table.Name, Place(request.Leader))) };
+        new()
+        {
+            Header =
+            table.CreateResponseHeader(await queue.LeaveAsync(IncomingGrpcCall.Of(context), table.Name, ToQueuePosition(request.Leader)))
+        };
 
-    private static QueuePlace Place(LeaderKey? key) =>
+    private static LockQueueEntry ToQueuePosition(LeaderKey? key) =>
         key is null
             ? throw ServerError.Invalid("\"leader\" field must be provided").ToException()
             : new(key.Key.Memory, key.Rev, key.Lease);
 
-    private LeaderResponse Leader(ReplyHeader header, KeyRecord first) =>
-        new() { Header = table.Header(header), Kv = EtcdReplies.Pair(first) };
+    private LeaderResponse ToLeaderResponse(ReplyHeader header, KeyRecord leader) =>
+        new() { Header = table.CreateResponseHeader(header), Kv = EtcdResponseMapper.ToKeyValue(leader) };
 }

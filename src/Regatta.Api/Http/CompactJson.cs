@@ -9,9 +9,9 @@ namespace Regatta.Api.Http;
 /// <summary>Writes JSON as etcd does, without extra spaces or escapes, because scripts search the raw text.</summary>
 internal static class CompactJson
 {
-    public static string Of(JsonNode value) => Of(writer => value.WriteTo(writer));
+    public static string Serialize(JsonNode value) => Serialize(writer => value.WriteTo(writer));
 
-    public static string Of(Action<Utf8JsonWriter> write)
+    public static string Serialize(Action<Utf8JsonWriter> write)
     {
         ArrayBufferWriter<byte> text = new();
         using (Utf8JsonWriter writer = new(text, new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping }))

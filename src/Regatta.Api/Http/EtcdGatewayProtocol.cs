@@ -17,16 +17,16 @@ namespace Regatta.Api.Http;
 /// JSON fields are named as in the .proto files. In a streaming call, the requests are concatenated in the body, and each reply is one line
 /// of the form <c>{"result":...}</c>. Error replies include the fields of both etcd 3.5 and 3.6.
 /// </remarks>
-internal sealed class EtcdGatewayProtocol : IJsonProtocol
+internal sealed class EtcdGatewayProtocol : IJsonGatewayProtocol
 {
-    private static readonly ServerError FromBrowser =
+    private static readonly ServerError OriginNotAllowed =
         new(
             ErrorKind.PermissionDenied,
             "requests with an Origin header are refused, to keep web pages from calling the etcd port; send the request without Origin");
 
     private static readonly JsonFormatter Formatter = new(JsonFormatter.Settings.Default.WithPreserveProtoFieldNames(true));
 
-    private static readonly FrozenDictionary<string, string[]> Paths = new Dictionary<string, string[]>
+    private static readonly FrozenDictionary<string, string[]> UrlPathsByMethod = new Dictionary<string, string[]>
     {
         ["/etcdserverpb.KV/Range"] = ["kv/range"],
         ["/etcdserverpb.KV/Put"] = ["kv/put"],
@@ -63,48 +63,48 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
     public string ExamplePath => "/v3/kv/range";
 
     public IEnumerable<string> PathsOf(IMethod method) =>
-        Paths.GetValueOrDefault(method.FullName, []).SelectMany(static path => new[] { "/v3/" + path, "/v3beta/" + path });
+        UrlPathsByMethod.GetValueOrDefault(method.FullName, []).SelectMany(static path => new[] { "/v3/" + path, "/v3beta/" + path });
 
     /// <summary>
     /// Blocks cross-site requests by rejecting any request with an Origin header. CORS would not stop them: the gateway accepts any content
     /// type, so a browser can call it without a preflight.
     /// </summary>
-    public ServerError? Objection(HttpContext http, bool isStream) => http.Request.Headers.Origin.Count > 0 ? FromBrowser : null;
+    public ServerError? ValidateHeaders(HttpContext http, bool isStream) => http.Request.Headers.Origin.Count > 0 ? OriginNotAllowed : null;
 
-    public IEnumerable<ReadOnlyMemory<byte>> Split(byte[] body)
+    public IEnumerable<ReadOnlyMemory<byte>> SplitRequests(byte[] body)
     {
         ReadOnlyMemory<byte> rest = body;
         do
         {
-            int length = FirstLength(rest.Span);
+            int length = GetFirstJsonValueLength(rest.Span);
             yield return rest[..length];
             rest = rest[length..].TrimStart(" \t\r\n"u8);
         }
         while (!rest.IsEmpty);
     }
 
-    public async Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers)
+    public async Task SendResponseAsync(HttpContext http, IMessage reply, Metadata trailers)
     {
-        await using JsonReply json = new(reply, Formatter, isCompact: true);
-        await json.AnswerAsync(http);
+        await using ChunkedJsonReply json = new(reply, Formatter, isCompact: true);
+        await json.SendResponseAsync(http);
     }
 
-    public Task RefuseAsync(HttpContext http, RpcException error) => HttpBodies.WriteAsync(
-        http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json,
-        CompactJson.Of(
+    public Task SendErrorAsync(HttpContext http, RpcException error) => HttpBodies.WriteAsync(
+        http, HttpBodies.ToHttpStatus(error.StatusCode), HttpBodies.JsonContentType,
+        CompactJson.Serialize(
             new JsonObject { ["error"] = error.Status.Detail, ["code"] = (int)error.StatusCode, ["message"] = error.Status.Detail }));
 
-    public async Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken)
+    public async Task SendStreamReplyAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken)
     {
-        await using JsonReply json = new(reply, Formatter, isCompact: true);
-        await json.SendAsync(http, HttpBodies.Json, [.. "{\"result\":"u8], [.. "}\n"u8], cancellationToken);
+        await using ChunkedJsonReply json = new(reply, Formatter, isCompact: true);
+        await json.SendStreamPartAsync(http, HttpBodies.JsonContentType, [.. "{\"result\":"u8], [.. "}\n"u8], cancellationToken);
     }
 
-    public Task EndAsync(HttpContext http, RpcException? error, Metadata trailers)
+    public Task EndStreamAsync(HttpContext http, RpcException? error, Metadata trailers)
     {
         if (error is null)
             return Task.CompletedTask;
-        int status = HttpBodies.StatusOf(error.StatusCode);
+        int status = HttpBodies.ToHttpStatus(error.StatusCode);
         if (!http.Response.HasStarted)
             http.Response.StatusCode = status;
         JsonObject fields = new()
@@ -115,11 +115,10 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
             ["message"] = error.Status.Detail,
             ["http_status"] = ReasonPhrases.GetReasonPhrase(status),
         };
-        return WriteLineAsync(http, CompactJson.Of(new JsonObject { ["error"] = fields }), http.RequestAborted);
+        return WriteLineAsync(http, CompactJson.Serialize(new JsonObject { ["error"] = fields }), http.RequestAborted);
     }
 
-    /// <summary>Returns the length in bytes of the first JSON value, or 0 if there is none.</summary>
-    private static int FirstLength(ReadOnlySpan<byte> values)
+    private static int GetFirstJsonValueLength(ReadOnlySpan<byte> values)
     {
         Utf8JsonReader reader = new(values, new JsonReaderOptions { AllowMultipleValues = true });
         try
@@ -131,10 +130,10 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         }
         catch (JsonException e)
         {
-            throw ServerError.Invalid($"the request body is not valid JSON: {JsonErrors.Describe(e)}").ToRpcException();
+            throw ServerError.Invalid($"the request body is not valid JSON: {JsonErrorFormatter.Describe(e)}").ToRpcException();
         }
     }
 
     private static Task WriteLineAsync(HttpContext http, string json, CancellationToken cancellationToken) =>
-        HttpBodies.WritePartAsync(http, HttpBodies.Json, Encoding.UTF8.GetBytes(json + "\n"), cancellationToken);
+        HttpBodies.WritePartAsync(http, HttpBodies.JsonContentType, Encoding.UTF8.GetBytes(json + "\n"), cancellationToken);
 }

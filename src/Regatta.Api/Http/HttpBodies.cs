@@ -6,14 +6,13 @@ using Microsoft.AspNetCore.Http;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Reads and writes the bodies of HTTP calls.</summary>
 internal static class HttpBodies
 {
-    public const string Json = "application/json";
-    public const string Text = "text/plain; charset=utf-8";
+    public const string JsonContentType = "application/json";
+    public const string TextContentType = "text/plain; charset=utf-8";
 
     /// <summary>Maximum JSON nesting depth. Enough for the most deeply nested transaction that can be parsed, and for its reply.</summary>
-    public const int MostLevels = 256;
+    public const int MaxJsonDepth = 256;
 
     private const int StatusClientClosed = 499;
 
@@ -26,9 +25,9 @@ internal static class HttpBodies
             ReadResult read;
             while (!(read = await body.ReadAsync(http.RequestAborted)).IsCompleted)
                 body.AdvanceTo(read.Buffer.Start, read.Buffer.End);
-            byte[] all = read.Buffer.ToArray();
+            byte[] bytes = read.Buffer.ToArray();
             body.AdvanceTo(read.Buffer.End);
-            return all;
+            return bytes;
         }
         catch (BadHttpRequestException e)
         {
@@ -61,7 +60,6 @@ internal static class HttpBodies
         http.Response.Headers["X-Accel-Buffering"] = "no";
     }
 
-    /// <summary>Writes one part of a streamed response and flushes it immediately.</summary>
     public static async Task WritePartAsync(HttpContext http, string contentType, byte[] part, CancellationToken cancellationToken)
     {
         if (!http.Response.HasStarted)
@@ -71,7 +69,7 @@ internal static class HttpBodies
     }
 
     /// <summary>The HTTP status of a gRPC status code, as in google/rpc/code.proto.</summary>
-    public static int StatusOf(StatusCode code) => code switch
+    public static int ToHttpStatus(StatusCode code) => code switch
     {
         StatusCode.Cancelled => StatusClientClosed,
         StatusCode.InvalidArgument or StatusCode.FailedPrecondition or StatusCode.OutOfRange => StatusCodes.Status400BadRequest,

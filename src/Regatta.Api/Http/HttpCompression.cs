@@ -24,7 +24,7 @@ internal static class HttpCompression
     private static readonly ZLibCompressionOptions Options = new() { CompressionLevel = 2 };
 
     /// <summary>Returns whether to compress a body of about this size. Adds to Vary if that depends on the request.</summary>
-    public static bool Negotiate(HttpContext http, long bytes)
+    public static bool NegotiateGzip(HttpContext http, long bytes)
     {
         if (bytes < MinBytes)
             return false;
@@ -36,8 +36,8 @@ internal static class HttpCompression
         return quality > 0 && quality >= (QualityOf(accepted, "identity") ?? QualityOf(accepted, "*") ?? 0);
 
         static double? QualityOf(IList<StringWithQualityHeaderValue> accepted, string name) =>
-            accepted.FirstOrDefault(coding => coding.Value.Equals(name, StringComparison.OrdinalIgnoreCase)) is { } found
-                ? found.Quality ?? 1
+            accepted.FirstOrDefault(coding => coding.Value.Equals(name, StringComparison.OrdinalIgnoreCase)) is { } match
+                ? match.Quality ?? 1
                 : null;
     }
 
@@ -45,26 +45,26 @@ internal static class HttpCompression
     public static void SetNotModifiedHeaders(HttpContext http)
     {
         AddVary(http.Response);
-        if (http.Request.GetTypedHeaders().IfNoneMatch.Any(known => known.IsWeak && known.Tag == http.Response.Headers.ETag.ToString()))
-            WeakenTag(http.Response);
+        if (http.Request.GetTypedHeaders().IfNoneMatch.Any(etag => etag.IsWeak && etag.Tag == http.Response.Headers.ETag.ToString()))
+            WeakenETag(http.Response);
     }
 
     /// <summary>Sends a whole body of text, compressed or not.</summary>
     public static Task SendAsync(HttpContext http, ReadOnlyMemory<byte> body)
     {
-        if (Negotiate(http, body.Length))
+        if (NegotiateGzip(http, body.Length))
             return CompressAsync(http, body, static (gzip, bytes) => gzip.Write(bytes.Span));
         http.Response.ContentLength = body.Length;
         return http.Response.Body.WriteAsync(body, http.RequestAborted).AsTask();
     }
 
-    /// <summary>Sends a whole body for which <see cref="Negotiate"/> has returned true.</summary>
+    /// <summary>Sends a whole body for which <see cref="NegotiateGzip"/> has returned true.</summary>
     public static async Task CompressAsync<T>(HttpContext http, T body, Action<Stream, T> write)
     {
         HttpResponse response = http.Response;
         response.Headers.ContentEncoding = Gzip;
         response.ContentLength = null;
-        WeakenTag(response);
+        WeakenETag(response);
         await response.StartAsync(http.RequestAborted);
         Compress(response.BodyWriter, body, write);
         await response.BodyWriter.FlushAsync(http.RequestAborted);
@@ -72,7 +72,7 @@ internal static class HttpCompression
 
     private static void Compress<T>(PipeWriter output, T body, Action<Stream, T> write)
     {
-        using UnflushedStream target = new(output);
+        using ResponseBufferStream target = new(output);
         using GZipStream gzip = new(target, Options);
         write(gzip, body);
     }
@@ -81,14 +81,14 @@ internal static class HttpCompression
         response.Headers.AppendCommaSeparatedValues(HeaderNames.Vary, HeaderNames.AcceptEncoding);
 
     // A strong ETag promises the same bytes (RFC 9110, section 8.8.1).
-    private static void WeakenTag(HttpResponse response)
+    private static void WeakenETag(HttpResponse response)
     {
-        if (response.Headers.ETag.ToString() is ['"', ..] strong)
-            response.Headers.ETag = "W/" + strong;
+        if (response.Headers.ETag.ToString() is ['"', ..] strongTag)
+            response.Headers.ETag = "W/" + strongTag;
     }
 
     /// <summary>Writes to the response's buffer, and never waits for the client.</summary>
-    private sealed class UnflushedStream(PipeWriter output) : SequentialStream
+    private sealed class ResponseBufferStream(PipeWriter output) : NonSeekableStream
     {
         public override bool CanWrite => true;
 

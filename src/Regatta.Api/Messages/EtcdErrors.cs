@@ -7,12 +7,12 @@ namespace Regatta.Api.Messages;
 /// <summary>Maps server errors to etcd's exact status codes and texts, because etcd's client libraries compare them.</summary>
 internal static class EtcdErrors
 {
-    public const string Compacted = "etcdserver: mvcc: required revision has been compacted";
+    public const string CompactedMessage = "etcdserver: mvcc: required revision has been compacted";
 
     /// <summary>
     /// etcd's status for each specific error kind. Null if etcd has no such error, in which case the native API's status is sent.
     /// </summary>
-    public static readonly FrozenDictionary<ErrorKind, Status?> Table = new Dictionary<ErrorKind, Status?>
+    public static readonly FrozenDictionary<ErrorKind, Status?> StatusByKind = new Dictionary<ErrorKind, Status?>
     {
         [ErrorKind.NotLeaderSite] = null,
         [ErrorKind.TableNotFound] = new(StatusCode.Unavailable,
@@ -29,7 +29,7 @@ internal static class EtcdErrors
         [ErrorKind.ProposalLost] = new(StatusCode.Unknown, "etcdserver: request timed out, possibly due to previous leader failure"),
         [ErrorKind.KeyNotFound] = new(StatusCode.InvalidArgument, "etcdserver: key not found"),
         [ErrorKind.FutureRevision] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
-        [ErrorKind.Compacted] = new(StatusCode.OutOfRange, Compacted),
+        [ErrorKind.Compacted] = new(StatusCode.OutOfRange, CompactedMessage),
         [ErrorKind.LeaseNotFound] = new(StatusCode.NotFound, "etcdserver: requested lease not found"),
         [ErrorKind.LeaseExists] = new(StatusCode.FailedPrecondition, "etcdserver: lease already exists"),
         [ErrorKind.LeaseTtlTooLarge] = new(StatusCode.OutOfRange, "etcdserver: too large lease TTL"),
@@ -55,10 +55,10 @@ internal static class EtcdErrors
     /// Converts an error to the cancel_reason of a watch response. Authentication and permission errors are formatted the way Go prints a
     /// gRPC status, because etcd's clients expect exactly that text.
     /// </summary>
-    public static string ReasonOf(ServerError error) =>
-        error.General is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status
+    public static string CancelReasonOf(ServerError error) =>
+        error.GeneralKind is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status
             ? $"rpc error: code = {status.StatusCode} desc = {status.Detail}"
             : error.Message;
 
-    public static Status StatusOf(ServerError error) => Table.GetValueOrDefault(error.Kind) ?? V1Errors.StatusOf(error);
+    public static Status StatusOf(ServerError error) => StatusByKind.GetValueOrDefault(error.Kind) ?? V1Errors.StatusOf(error);
 }

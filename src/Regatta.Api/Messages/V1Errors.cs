@@ -10,11 +10,11 @@ namespace Regatta.Api.Messages;
 /// <summary>Maps server errors to gRPC statuses and details for the native API (regatta.v1), and back.</summary>
 internal static class V1Errors
 {
-    private static readonly Dictionary<string, ErrorKind> Kinds = Enum.GetValues<ErrorKind>().ToDictionary(ReasonOf);
+    private static readonly Dictionary<string, ErrorKind> KindsByReason = Enum.GetValues<ErrorKind>().ToDictionary(ReasonOf);
 
     public static string ReasonOf(ErrorKind kind) => JsonNamingPolicy.SnakeCaseUpper.ConvertName(kind.ToString());
 
-    public static Status StatusOf(ServerError error) => new((StatusCode)error.General, error.Message);
+    public static Status StatusOf(ServerError error) => new((StatusCode)error.GeneralKind, error.Message);
 
     public static Metadata.Entry DetailsOf(ServerError error) =>
         ErrorDetails.Trailer(StatusOf(error), ReasonOf(error.Kind), error.Metadata);
@@ -24,24 +24,24 @@ internal static class V1Errors
     /// <summary>
     /// Converts a failed call to a server error. If the error details have no known reason, the status code determines the kind.
     /// </summary>
-    public static ServerError Read(RpcException e)
+    public static ServerError FromRpcException(RpcException e)
     {
         Google.Rpc.ErrorInfo info = ErrorDetails.Of(e);
-        return new ServerError(KindOf((int)Kinds.GetValueOrDefault(info.Reason), (int)e.StatusCode), e.Status.Detail)
+        return new ServerError(KindOf((int)KindsByReason.GetValueOrDefault(info.Reason), (int)e.StatusCode), e.Status.Detail)
         {
             Metadata = info.Metadata.ToImmutableSortedDictionary(StringComparer.Ordinal),
         };
     }
 
-    /// <summary>Like <see cref="Read"/>, for a call to another site. Makes the error's texts safe to show.</summary>
-    public static ServerError ReadRemote(RpcException e)
+    /// <summary>Like <see cref="FromRpcException"/>, for a call to another site. Makes the error's texts safe to show.</summary>
+    public static ServerError FromRemoteRpcException(RpcException e)
     {
-        ServerError error = Read(e);
+        ServerError error = FromRpcException(e);
         return error with
         {
-            Message = UntrustedText.Lines(error.Message),
+            Message = UntrustedText.SanitizeLines(error.Message),
             Metadata = error.Metadata.ToImmutableSortedDictionary(
-                static one => one.Key, static one => UntrustedText.Line(one.Value), StringComparer.Ordinal),
+                static entry => entry.Key, static entry => UntrustedText.SanitizeLine(entry.Value), StringComparer.Ordinal),
         };
     }
 

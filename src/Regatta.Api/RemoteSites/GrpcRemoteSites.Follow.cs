@@ -10,21 +10,21 @@ namespace Regatta.Api.RemoteSites;
 // promotion of this site, each table is pulled with a separate call.
 internal sealed partial class GrpcRemoteSites
 {
-    private readonly FollowClient _stream = new(endpoints, time, options.ReplicationBudgetBytes);
+    private readonly ReplicationStreamClient _followClient = new(endpoints, time, options.ReplicationBudgetBytes);
 
     public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken)
     {
         if (!IsForPromotion)
-            return _stream.PullAsync(table, position, cancellationToken);
-        ReplicateRequest request = PullMessages.Request(table, position);
+            return _followClient.PullTableChangesAsync(table, position, cancellationToken);
+        ReplicateRequest request = ReplicationMessageMapper.ToRequest(table, position);
         request.ForPromotion = true;
         return PullAsync(endpoints.Current, request, deadline: null, cancellationToken);
     }
 
-    public Task ReviewUpstreamAsync(Func<Uri, CancellationToken, Task<TimeSpan?>> lagOf, CancellationToken cancellationToken) =>
-        _stream.ReviewAsync((node, token) => lagOf(node.Address, token), cancellationToken);
+    public Task ReselectUpstreamNodeAsync(Func<Uri, CancellationToken, Task<TimeSpan?>> getLag, CancellationToken cancellationToken) =>
+        _followClient.CloseLaggingStreamsAsync((node, token) => getLag(node.Address, token), cancellationToken);
 
-    public async Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
+    public async Task<ProbeResponse> ProbeWatermarksAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(timeout, time, cancellationToken);
         if (!request.Table.IsEmpty)
@@ -34,15 +34,15 @@ internal sealed partial class GrpcRemoteSites
                 cancellationToken);
         }
 
-        Uri asked = UpstreamNode;
+        Uri upstreamNode = UpstreamNode;
         try
         {
-            return await _stream.ProbeAsync(limit.Token);
+            return await _followClient.ProbeWatermarksAsync(limit.Token);
         }
         catch (OperationCanceledException e) when (!cancellationToken.IsCancellationRequested)
         {
             // Do not switch nodes here, because the link might just be slow. The stream detects a stalled node and switches by itself.
-            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"{asked.Authority} did not answer a probe in time", e);
+            throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"{upstreamNode.Authority} did not answer a probe in time", e);
         }
     }
 }

@@ -21,37 +21,39 @@ internal sealed partial class GrpcRemoteSites
 
     public void RedirectLeaderSite(ImmutableArray<Uri> addresses) => leaderSite.Redirect(addresses, (int)options.RaftNodeId);
 
-    public void RedirectUpstream(ImmutableArray<Uri> addresses, int first)
+    public void RedirectUpstream(ImmutableArray<Uri> addresses, int firstIndex)
     {
-        endpoints.Redirect(addresses, first);
-        _stream.EndUnlisted();
+        endpoints.Redirect(addresses, firstIndex);
+        _followClient.CloseStreamsToRemovedNodes();
     }
 
     public async Task PrepareUpstreamAsync(Uri node, CancellationToken cancellationToken)
     {
         // Channels connect only for a call. Its answer does not matter.
-        CallOptions options = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
-        using AsyncUnaryCall<MetadataResponse> call = new Metadata.MetadataClient(endpoints.InvokerOf(node)).GetAsync(new(), options);
+        CallOptions options = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
+        using AsyncUnaryCall<MetadataResponse> call = new Metadata.MetadataClient(endpoints.GetInvoker(node)).GetAsync(new(), options);
         await ((Task)call.ResponseAsync).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    public Task<OfferResponse> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) => AskAsync(
-        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).OfferAsync(request, cancellationToken: cancellationToken),
+    public Task<OfferResponse> GetOfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken) => CallNodeAsync(
+        () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node).Current.Invoker)
+            .OfferAsync(request, cancellationToken: cancellationToken),
         cancellationToken);
 
-    public Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => AskAsync(
-        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).TraceAsync(request, cancellationToken: cancellationToken),
+    public Task<TraceResponse> TraceUpstreamsAsync(Uri node, TraceRequest request, CancellationToken cancellationToken) => CallNodeAsync(
+        () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node).Current.Invoker)
+            .TraceAsync(request, cancellationToken: cancellationToken),
         cancellationToken);
 
     /// <summary>Makes an idempotent call to the leader site, and tries the next route whenever a node is unreachable.</summary>
     private async Task<TReply> CallLeaderSiteAsync<TReply>(
         Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable, CancellationToken cancellationToken)
     {
-        RelayOrder order = new(Relays: 0, IsRepeatable: true, Leadership?.Upstream.Epoch ?? default);
-        LeaderSiteAttempts attempts = new(endpoints, leaderSite, Leadership, order, time);
+        CallRelayOptions relayOptions = new(HopCount: 0, IsIdempotent: true, Leadership?.Upstream.Epoch ?? default);
+        LeaderSiteCallRouter attempts = new(endpoints, leaderSite, Leadership, relayOptions, time);
         while (true)
         {
-            ChannelRoute route = attempts.Next();
+            ChannelRoute route = attempts.NextRoute();
             try
             {
                 return await call(route.Invoker);
@@ -59,11 +61,12 @@ internal sealed partial class GrpcRemoteSites
             catch (RpcException e)
             {
                 cancellationToken.ThrowIfCancellationRequested();
-                bool isGone = isUnreachable(e) || BrokenCall.Broke(e);
-                if (isGone && attempts.Leave(route, e) && e.StatusCode != StatusCode.DeadlineExceeded)
+                bool isUnavailable = isUnreachable(e) || BrokenCall.Broke(e);
+                if (isUnavailable && attempts.FailOver(route, e) && e.StatusCode != StatusCode.DeadlineExceeded)
                     continue;
                 throw new LeaderSiteException(
-                    isGone ? LeaderSiteFailure.Unreachable : LeaderSiteFailure.Refused, LeaderSiteEndpoints.Describe(e, route.Address), e);
+                    isUnavailable ? LeaderSiteFailure.Unreachable : LeaderSiteFailure.Refused,
+                    LeaderSiteChannelFactory.DescribeFailure(e, route.Address), e);
             }
         }
     }

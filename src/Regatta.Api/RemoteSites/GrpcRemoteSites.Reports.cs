@@ -4,15 +4,14 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// Sends and fetches the health reports of sites.
 internal sealed partial class GrpcRemoteSites
 {
     public Task<ReportReceipt> SendReportsAsync(ReportBatch batch, CancellationToken cancellationToken) =>
-        AskUpstreamAsync(node => node.SendReportsAsync(batch, cancellationToken: cancellationToken), cancellationToken);
+        CallUpstreamAsync(node => node.SendReportsAsync(batch, cancellationToken: cancellationToken), cancellationToken);
 
     public Task<ReportList> ListReportsAsync(ReportQuery query, CancellationToken cancellationToken) =>
-        AskUpstreamAsync(node => node.ListReportsAsync(query, cancellationToken: cancellationToken), cancellationToken);
+        CallUpstreamAsync(node => node.ListReportsAsync(query, cancellationToken: cancellationToken), cancellationToken);
 
-    private Task<T> AskUpstreamAsync<T>(Func<Metadata.MetadataClient, AsyncUnaryCall<T>> call, CancellationToken token) =>
+    private Task<T> CallUpstreamAsync<T>(Func<Metadata.MetadataClient, AsyncUnaryCall<T>> call, CancellationToken token) =>
         CallAsync(endpoints, node => call(new Metadata.MetadataClient(node)), static _ => false, token);
 }

@@ -23,29 +23,30 @@ namespace Regatta.Api.RemoteSites;
 /// <param name="endpoints">The gRPC channels to the nodes of the upstream.</param>
 /// <param name="leaderSite">The gRPC channels to the nodes of the leader site.</param>
 /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
-/// <param name="isOwnSite">Whether an address belongs to a node of this site. Gossip and votes also go to those.</param>
+/// <param name="isLocalSite">Whether an address belongs to a node of this site. Gossip and votes also go to those.</param>
 internal sealed partial class GrpcRemoteSites(
-    ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time, OpenChannel? open,
-    Func<Uri, bool> isOwnSite) : IRemoteSites, IDisposable
+    ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time,
+    OpenChannel? openChannel, Func<Uri, bool> isLocalSite) : IRemoteSiteClient, IDisposable
 {
-    private const int GossipBytes = 1 << 20;
-    private static readonly TimeSpan AnswerTimeout = RoundTrips.Longest;
+    private const int MaxGossipMessageBytes = 1 << 20;
+    private static readonly TimeSpan ResponseTimeout = RoundTripTracker.MaxTimeout;
 
     // Gossip uses a longer connect timeout than replication. A leader site that has been replaced must learn of its successor, even over a
     // link that is too slow for replication.
-    private readonly GossipChannels _gossip = new(
-        node => LeaderSiteEndpoints.Open(
-            [node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open, connectSeconds: 6, isOwnSite),
+    private readonly GossipChannelCache _gossipChannels = new(
+        node => LeaderSiteChannelFactory.Open(
+            [node], MaxGossipMessageBytes, firstIndex: 0, slowPings: false, certificates, options, time, openChannel, connectSeconds: 6,
+            isLocalSite),
         time);
 
-    private readonly Dictionary<Uri, GrpcRemoteSites> _sources = [];
+    private readonly Dictionary<Uri, GrpcRemoteSites> _promotionSourceClients = [];
 
     /// <summary>
-    /// True if <see cref="SourceAt"/> created this client, to fetch data from one node while this site is being promoted.
+    /// True if <see cref="GetClientFor"/> created this client, to fetch data from one node while this site is being promoted.
     /// </summary>
     private bool IsForPromotion { get; init; }
 
-    private CallInvoker Current => endpoints.Current.Invoker;
+    private CallInvoker CurrentInvoker => endpoints.Current.Invoker;
 
     public ImmutableArray<Uri> LeaderAddresses => leaderSite.Addresses;
 
@@ -53,32 +54,33 @@ internal sealed partial class GrpcRemoteSites(
 
     public void UseNextNode() => endpoints.Leave(endpoints.Current);
 
-    public async Task<LeaderSiteTables> TablesAsync(CancellationToken cancellationToken)
+    public async Task<LeaderSiteTables> ListTablesAsync(CancellationToken cancellationToken)
     {
         ChannelRoute route = endpoints.Current;
         try
         {
-            CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
+            CallOptions call = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
             MetadataResponse reply = await new Metadata.MetadataClient(route.Invoker).GetAsync(new MetadataRequest(), call);
             Guid? history = reply.HistoryId.Length == 16 ? new Guid(reply.HistoryId.Span, bigEndian: true) : null;
-            if (history is not null && SiteVersions.Objection($"the site at {route.Address.Authority}", reply.FormatVersion) is { } why)
-                throw new LeaderSiteException(LeaderSiteFailure.Refused, why);
+            if (history is not null
+                && SiteFormatVersionCheck.DescribeMismatch($"the site at {route.Address.Authority}", reply.FormatVersion) is { } error)
+                throw new LeaderSiteException(LeaderSiteFailure.Refused, error);
             return new LeaderSiteTables(history, [.. reply.Tables.Select(static table => table.Name)]);
         }
         catch (RpcException e)
         {
-            throw Failed(e, route, cancellationToken);
+            throw HandleFailure(e, route, cancellationToken);
         }
     }
 
-    public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
+    public async Task<bool> RequestHistoryBreakAsync(string table, Guid history, long aboveRevision, CancellationToken cancellationToken)
     {
         // A promotion creates its own history break, so there is no need to request one from the other site.
         if (IsForPromotion)
             return false;
         BreakRequest request =
-            new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandMessages.Id(history), Above = (ulong)above };
-        CallOptions call = new(deadline: (time.GetUtcNow() + AnswerTimeout).UtcDateTime, cancellationToken: cancellationToken);
+            new() { Table = ByteString.CopyFromUtf8(table), HistoryId = CommandMessages.Id(history), Above = (ulong)aboveRevision };
+        CallOptions call = new(deadline: (time.GetUtcNow() + ResponseTimeout).UtcDateTime, cancellationToken: cancellationToken);
         try
         {
             await CallLeaderSiteAsync(
@@ -94,47 +96,50 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
-    public Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken) => CallLeaderSiteAsync(
-        node => new Metadata.MetadataClient(node).MeetAsync(own, cancellationToken: cancellationToken),
+    public Task<Meeting> RegisterAsync(Meeting message, CancellationToken cancellationToken) => CallLeaderSiteAsync(
+        node => new Metadata.MetadataClient(node).MeetAsync(message, cancellationToken: cancellationToken),
         static e => e.StatusCode == StatusCode.Unavailable, cancellationToken);
 
-    public Task AppointAsync(AppointRequest request, CallDeadline deadline) => CallAsync(
+    public Task RequestHandoverAsync(AppointRequest request, CallDeadline deadline) => CallAsync(
         leaderSite,
-        node => new Metadata.MetadataClient(node).AppointAsync(request, deadline: deadline.Until, cancellationToken: deadline.Token),
+        node => new Metadata.MetadataClient(node).AppointAsync(request, deadline: deadline.ExpiresAt, cancellationToken: deadline.Token),
         static e => e.StatusCode == StatusCode.Unavailable, deadline.Token);
 
-    public Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken) => CallLeaderSiteAsync(
+    public Task<RevokeResponse> SendRevocationsAsync(RevokeRequest request, CancellationToken cancellationToken) => CallLeaderSiteAsync(
         node => new Metadata.MetadataClient(node).RevokeAsync(request, cancellationToken: cancellationToken),
         static _ => true, cancellationToken);
 
-    public Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken) => AskAsync(
-        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).MeetAsync(own, cancellationToken: cancellationToken),
+    public Task<Meeting> GossipAsync(Uri node, Meeting message, CancellationToken cancellationToken) => CallNodeAsync(
+        () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node).Current.Invoker)
+            .MeetAsync(message, cancellationToken: cancellationToken),
         cancellationToken);
 
-    public async Task<VoteResponse> VoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken)
+    public async Task<VoteResponse> RequestVoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken)
     {
         try
         {
-            return await AskAsync(
-                () => new Metadata.MetadataClient(_gossip.To(node, request.NodeId).Current.Invoker)
+            return await CallNodeAsync(
+                () => new Metadata.MetadataClient(_gossipChannels.GetOrOpen(node, request.NodeId).Current.Invoker)
                     .VoteAsync(request, cancellationToken: cancellationToken),
                 cancellationToken);
         }
         catch (LeaderSiteException e) when (request.NodeId != 0 && e.InnerException is RpcException { Status.DebugException: null })
         {
             // The node that the load balancer has chosen answers, but might be cut off from the voter.
-            _gossip.Rebalance(node, request.NodeId);
+            _gossipChannels.CloseUnlessRecentlyOpened(node, request.NodeId);
             throw;
         }
     }
 
-    public Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken) => AskAsync(
-        () => new Metadata.MetadataClient(Source(node).Current).InventoryAsync(request, cancellationToken: cancellationToken),
-        cancellationToken);
+    public Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken) =>
+        CallNodeAsync(
+            () => new Metadata.MetadataClient(GetOrCreateSourceClient(node).CurrentInvoker)
+                .InventoryAsync(request, cancellationToken: cancellationToken),
+            cancellationToken);
 
-    public IRemoteSites SourceAt(Uri node) => Source(node);
+    public IRemoteSiteClient GetClientFor(Uri node) => GetOrCreateSourceClient(node);
 
-    public async Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken) =>
+    public async Task<ReadOnlyMemory<byte>> FetchSnapshotFilesAsync(FilesRequest request, CancellationToken cancellationToken) =>
         SnapshotCompression.Decode(await CallAsync(
             endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(
                 new FilesRequest(request) { ForPromotion = IsForPromotion, AcceptsZstd = true }, cancellationToken: cancellationToken),
@@ -143,11 +148,11 @@ internal sealed partial class GrpcRemoteSites(
 
     public void Dispose()
     {
-        _stream.Dispose();
-        _gossip.Dispose();
-        lock (_sources)
+        _followClient.Dispose();
+        _gossipChannels.Dispose();
+        lock (_promotionSourceClients)
         {
-            foreach (GrpcRemoteSites source in _sources.Values)
+            foreach (GrpcRemoteSites source in _promotionSourceClients.Values)
                 source.Dispose();
         }
 
@@ -155,15 +160,17 @@ internal sealed partial class GrpcRemoteSites(
             endpoints.Dispose();
     }
 
-    private GrpcRemoteSites Source(Uri node)
+    private GrpcRemoteSites GetOrCreateSourceClient(Uri node)
     {
-        lock (_sources)
+        lock (_promotionSourceClients)
         {
-            if (!_sources.TryGetValue(node, out GrpcRemoteSites? source))
+            if (!_promotionSourceClients.TryGetValue(node, out GrpcRemoteSites? source))
             {
-                ChannelSet channel = LeaderSiteEndpoints.Open(
-                    [node], (int)options.ReplicationMaxReceiveBytes, first: 0, isPatient: false, certificates, options, time, open);
-                _sources[node] = source = new(channel, channel, certificates, options, time, open, isOwnSite) { IsForPromotion = true };
+                ChannelSet channel = LeaderSiteChannelFactory.Open(
+                    [node], (int)options.ReplicationMaxReceiveBytes, firstIndex: 0, slowPings: false, certificates, options, time,
+                    openChannel);
+                _promotionSourceClients[node] = source =
+                    new(channel, channel, certificates, options, time, openChannel, isLocalSite) { IsForPromotion = true };
             }
 
             return source;
@@ -174,7 +181,7 @@ internal sealed partial class GrpcRemoteSites(
     /// Makes a call to a node of any site, and converts a failure to a <c>LeaderSiteException</c>. The failure is classified as Refused if
     /// the node itself rejected the call, and as Unreachable otherwise.
     /// </summary>
-    private static async Task<TReply> AskAsync<TReply>(Func<AsyncUnaryCall<TReply>> call, CancellationToken cancellationToken)
+    private static async Task<TReply> CallNodeAsync<TReply>(Func<AsyncUnaryCall<TReply>> call, CancellationToken cancellationToken)
     {
         try
         {
@@ -182,13 +189,13 @@ internal sealed partial class GrpcRemoteSites(
         }
         catch (ObjectDisposedException e)
         {
-            // The gRPC channel was disposed, because GossipChannels evicted it from its cache or because this node is shutting down.
+            // The gRPC channel was disposed, because GossipChannelCache evicted it from its cache or because this node is shutting down.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
         }
         catch (RpcException e)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            bool isRefused = LeaderSiteEndpoints.IsDenial(e) || e.StatusCode == StatusCode.FailedPrecondition;
+            bool isRefused = LeaderSiteChannelFactory.IsAccessDenied(e) || e.StatusCode == StatusCode.FailedPrecondition;
             throw new LeaderSiteException(
                 isRefused ? LeaderSiteFailure.Refused : LeaderSiteFailure.Unreachable, BrokenCall.Cause(e) ?? e.Status.Detail, e);
         }
@@ -218,7 +225,7 @@ internal sealed partial class GrpcRemoteSites(
                 nodes.Leave(route);
             throw new LeaderSiteException(
                 isUnreachable(e) ? LeaderSiteFailure.Unreachable : LeaderSiteFailure.Refused,
-                LeaderSiteEndpoints.Describe(e, route.Address), e);
+                LeaderSiteChannelFactory.DescribeFailure(e, route.Address), e);
         }
     }
 
@@ -228,7 +235,7 @@ internal sealed partial class GrpcRemoteSites(
         using AsyncServerStreamingCall<ReplicateResponse> call =
             new Log.LogClient(route.Invoker).Replicate(request, deadline: deadline, cancellationToken: cancellationToken);
         while (await MoveNextAsync(call, route, cancellationToken))
-            yield return PullMessages.Item(call.ResponseStream.Current);
+            yield return ReplicationMessageMapper.ToItem(call.ResponseStream.Current);
     }
 
     private async Task<bool> MoveNextAsync<T>(AsyncServerStreamingCall<T> call, ChannelRoute route, CancellationToken cancellationToken)
@@ -239,16 +246,16 @@ internal sealed partial class GrpcRemoteSites(
         }
         catch (RpcException e)
         {
-            throw Failed(e, route, cancellationToken);
+            throw HandleFailure(e, route, cancellationToken);
         }
     }
 
-    private Exception Failed(RpcException e, ChannelRoute route, CancellationToken cancellationToken)
+    private Exception HandleFailure(RpcException e, ChannelRoute route, CancellationToken cancellationToken)
     {
         if (cancellationToken.IsCancellationRequested)
             return new OperationCanceledException(e.Message, e, cancellationToken);
-        if (LeaderSiteEndpoints.IsFaultOfNode(e))
+        if (LeaderSiteChannelFactory.IsNodeFault(e))
             endpoints.Leave(route);
-        return LeaderSiteEndpoints.Failure(e, route.Address);
+        return LeaderSiteChannelFactory.ToException(e, route.Address);
     }
 }

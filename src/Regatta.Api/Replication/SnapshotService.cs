@@ -13,20 +13,21 @@ namespace Regatta.Api.Replication;
 /// Implements the gRPC service replication.v1.Snapshot, which sends a table's snapshot to a follower site: as files, or as a stream of its
 /// content for followers that run Go Regatta (jamf/regatta).
 /// </summary>
-internal sealed class SnapshotService(TableFeeds feeds, SnapshotCompression compression, OpenStreams streams) : Snapshot.SnapshotBase
+internal sealed class SnapshotService(ReplicationSource feeds, SnapshotCompression compression, StreamShutdownCanceller streams)
+    : Snapshot.SnapshotBase
 {
     public override Task Stream(SnapshotRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {
-        Validation.ThrowIfEmpty(request.Table);
-        return streams.RunAsync(context, token => feeds.SnapshotAsync(GrpcCall.Of(context), request.Table, SendAsync, token));
+        RequestValidation.ThrowIfEmpty(request.Table);
+        return streams.RunAsync(context, token => feeds.SendSnapshotAsync(IncomingGrpcCall.Of(context), request.Table, SendAsync, token));
 
         Task SendAsync(ReadOnlyMemory<byte> chunk, CancellationToken token) =>
-            responseStream.WriteAsync(new SnapshotChunk { Data = WireBytes.Bytes(chunk), Len = (ulong)chunk.Length }, token);
+            responseStream.WriteAsync(new SnapshotChunk { Data = WireBytes.Wrap(chunk), Len = (ulong)chunk.Length }, token);
     }
 
     public override async Task<FilesResponse> Files(FilesRequest request, ServerCallContext context)
     {
-        Validation.ThrowIfEmpty(request.Table);
+        RequestValidation.ThrowIfEmpty(request.Table);
         string? problem = request switch
         {
             { Fetch.Length: not 16 } => "invalid fetch: must be 16 bytes",
@@ -37,12 +38,12 @@ internal sealed class SnapshotService(TableFeeds feeds, SnapshotCompression comp
         if (problem is not null)
             throw ServerError.Invalid(problem).ToException();
 
-        Incarnation asked = new(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
+        Incarnation incarnation = new(CommandMessages.Id(request.HistoryId), (long)request.Incarnation);
         byte method = (byte)Math.Min(request.Call, byte.MaxValue);
         FilesResponse reply = new();
-        await streams.RunAsync(context, async token => reply.Reply = WireBytes.Bytes(await feeds.FilesAsync(
-            GrpcCall.Of(context), request.Table, asked, CommandMessages.Id(request.Fetch), method, request.Request.Memory,
-            request.ForPromotion, FeedMessages.Epoch(request.FollowedEpoch), token)));
+        await streams.RunAsync(context, async token => reply.Reply = WireBytes.Wrap(await feeds.ServeFilesAsync(
+            IncomingGrpcCall.Of(context), request.Table, incarnation, CommandMessages.Id(request.Fetch), method, request.Request.Memory,
+            request.ForPromotion, ReplicationFeedMessages.ReadEpoch(request.FollowedEpoch), token)));
         await compression.CompressAsync(request, reply, context.CancellationToken);
         return reply;
     }

@@ -11,25 +11,25 @@ namespace Regatta.Api.Transport;
 /// Translates any exception of an API call to an error for the client. Data corruption is also logged for the operator. An unexpected
 /// exception is a bug: it is logged and answered with INTERNAL, and the node keeps running.
 /// </summary>
-internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallGuard> logger)
+internal sealed partial class CallGuard(GrpcCallMetrics statistics, ILogger<CallGuard> logger)
 {
-    public CallStatistics Statistics => statistics;
+    public GrpcCallMetrics Statistics => statistics;
 
     public ServerException Translate(Exception exception, ServerCallContext context)
     {
         switch (exception)
         {
-            case ServerException known:
-                return known;
-            case RpcException transport:
-                return V1Errors.Read(transport).ToException(WriteOutcomes.Of(transport));
-            case var _ when ServerError.OfStorage(exception) is { } unreadable:
-                if (unreadable.Kind == ErrorKind.DataLoss)
+            case ServerException serverException:
+                return serverException;
+            case RpcException rpcException:
+                return V1Errors.FromRpcException(rpcException).ToException(WriteOutcomes.Of(rpcException));
+            case var _ when ServerError.FromStorageException(exception) is { } storageError:
+                if (storageError.Kind == ErrorKind.DataLoss)
                     LogDamage(exception, context.Method);
                 else
                     LogUnreadable(exception, context.Method);
-                return unreadable.ToException();
-            case OperationCanceledException or IOException when CallEnd.HasEnded(context):
+                return storageError.ToException();
+            case OperationCanceledException or IOException when CallEndDetector.HasEnded(context):
                 return new ServerException(ErrorKind.Cancelled, "the call was cancelled");
             case OperationCanceledException:
                 return new ServerException(

@@ -13,43 +13,43 @@ namespace Regatta.Api.Transport;
 /// Tracks one client connection: its calls, and its share of the listening port's memory budget. When that share is used up, reads wait
 /// until the client has received earlier replies, so a slow client delays only itself. Thread-safe.
 /// </summary>
-internal sealed class ClientConnection(ClientConnections all, ConnectionContext context)
+internal sealed class ClientConnection(ClientConnections manager, ConnectionContext context)
 {
     /// <summary>
     /// One connection can use 1/Share of the port's memory budget for its replies, and the same amount for its pending calls.
     /// </summary>
-    public const int Share = 8;
+    public const int PortMemoryShareDivisor = 8;
 
     /// <summary>How long a client has to react to a graceful close (GOAWAY) before its connection is dropped.</summary>
-    public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+    public static readonly TimeSpan GracefulCloseTimeout = TimeSpan.FromSeconds(1);
 
     // All connections to a listening port share a memory budget. One connection's requests can use 1/RequestShare of it. Requests beyond
     // that are refused, not delayed.
-    private const int RequestShare = 4;
+    private const int RequestMemoryShareDivisor = 4;
 
-    private const int FewCalls = 8;
+    private const int FewCallsThreshold = 8;
 
     private readonly Lock _gate = new();
-    private readonly HashSet<CallMemory> _calls = [];
-    private bool _isUsed = true;
-    private bool _wasUsed;
-    private Caller? _certified;
+    private readonly HashSet<CallMemoryTracker> _pendingCalls = [];
+    private bool _isRecentlyUsed = true;
+    private bool _wasEverUsed;
+    private Caller? _certificateCaller;
 
-    public ClientConnections All => all;
+    public ClientConnections Manager => manager;
 
     /// <summary>Null if the transport has no pool of buffers.</summary>
-    public ConnectionBuffers? Buffers { get; init; }
+    public ConnectionBufferPool? Buffers { get; init; }
 
-    public ReadRate StagedReads { get; } = new();
+    public ReadRateCounter StagedTableReadRate { get; } = new();
 
     public CancellationToken Closed => context.ConnectionClosed;
 
-    public LargeReads.OfConnection Reads { get; } = new(all.LargeReads);
+    public LargeReadLimiter.LargeReadPredictor ReadPredictor { get; } = new(manager.LargeReads);
 
     /// <summary>This connection's index in the list of open connections. Maintained by <see cref="ClientConnections"/>.</summary>
-    public int Position { get; set; }
+    public int IndexInOpenConnections { get; set; }
 
-    public string Remote => context.RemoteEndPoint?.ToString() ?? "an unknown address";
+    public string RemoteAddress => context.RemoteEndPoint?.ToString() ?? "an unknown address";
 
     /// <summary>The connection is being closed. Set by <see cref="ClientConnections"/>.</summary>
     public bool IsClosing { get; set; }
@@ -59,29 +59,27 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>Completes when the TLS handshake has succeeded, or the connection has ended.</summary>
     public TaskCompletionSource HandshakeEnded { get; } = new();
 
-    /// <summary>The bytes that are charged to the connection's pending calls.</summary>
-    public long Held
+    public long ReservedBytes
     {
         get
         {
             lock (_gate)
-                return _calls.Sum(static call => call.Held);
+                return _pendingCalls.Sum(static call => call.ReservedBytes);
         }
     }
 
     /// <summary>Memory for requests that are being received and served.</summary>
-    public ByteBudget Requests { get; } = new(all.Limits.Bytes / RequestShare);
+    public ByteBudget RequestMemory { get; } = new(manager.Limits.MaxCallMemoryBytes / RequestMemoryShareDivisor);
 
     /// <summary>Memory for replies that the client has not received yet.</summary>
-    public ByteBudget Replies { get; } = new(all.Limits.Bytes / Share);
+    public ByteBudget ReplyMemory { get; } = new(manager.Limits.MaxCallMemoryBytes / PortMemoryShareDivisor);
 
-    /// <summary>Whether the connection has pending calls.</summary>
-    public bool HasCalls
+    public bool HasPendingCalls
     {
         get
         {
             lock (_gate)
-                return _calls.Count > 0;
+                return _pendingCalls.Count > 0;
         }
     }
 
@@ -94,52 +92,52 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         get
         {
             lock (_gate)
-                return _calls.Count < FewCalls;
+                return _pendingCalls.Count < FewCallsThreshold;
         }
     }
 
-    /// <summary>Records that a call has arrived.</summary>
-    public void MarkUsed() => _isUsed = _wasUsed = true;
+    public void MarkUsed() => _isRecentlyUsed = _wasEverUsed = true;
 
     /// <returns>Whether any call has arrived since this method was last called.</returns>
-    public bool ClearUsed()
+    public bool TestAndClearRecentlyUsed()
     {
-        bool isUsed = _isUsed;
-        _isUsed = false;
+        bool isUsed = _isRecentlyUsed;
+        _isRecentlyUsed = false;
         return isUsed;
     }
 
-    public void Add(CallMemory call)
+    public void Add(CallMemoryTracker call)
     {
         lock (_gate)
-            _calls.Add(call);
+            _pendingCalls.Add(call);
     }
 
-    public void Remove(CallMemory call)
+    public void Remove(CallMemoryTracker call)
     {
         lock (_gate)
-            _calls.Remove(call);
+            _pendingCalls.Remove(call);
     }
 
     /// <summary>
     /// Returns the total bytes held by calls whose memory reservation has not changed for at least <paramref name="age"/>. Excludes calls
     /// that are waiting for other connections to free memory.
     /// </summary>
-    public long HeldFor(TimeSpan age, TimeProvider time)
+    public long GetBytesHeldLongerThan(TimeSpan age, TimeProvider time)
     {
         lock (_gate)
-            return _calls.Sum(call => !call.WaitsForOthers && time.GetElapsedTime(call.Since) >= age ? call.Held : 0);
+            return _pendingCalls.Sum(
+                call => !call.IsWaitingForMemory && time.GetElapsedTime(call.ReservationChangedAt) >= age ? call.ReservedBytes : 0);
     }
 
     /// <summary>
     /// Tries to reserve memory in both the given budget of this connection and the port's overall budget. Returns false, and reserves
     /// nothing, if either has too little free.
     /// </summary>
-    public bool TryTake(ByteBudget budget, long bytes)
+    public bool TryReserve(ByteBudget budget, long bytes)
     {
-        if (!budget.TryTake(bytes))
+        if (!budget.TryReserve(bytes))
             return false;
-        if (all.TryTake(bytes))
+        if (manager.TryReserve(bytes))
             return true;
         budget.Release(bytes);
         return false;
@@ -147,12 +145,12 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
 
     /// <summary>Reserves memory for a message, waiting first for room in the connection's budget and then in the port's.</summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED: other connections use all memory.</exception>
-    public async ValueTask TakeAsync(CallMemory call, ByteBudget budget, long bytes, CancellationToken cancellationToken)
+    public async ValueTask ReserveAsync(CallMemoryTracker call, ByteBudget budget, long bytes, CancellationToken cancellationToken)
     {
-        await budget.TakeAsync(bytes, cancellationToken);
+        await budget.ReserveAsync(bytes, cancellationToken);
         try
         {
-            await all.TakeAsync(call, bytes, kept: 0, cancellationToken);
+            await manager.ReserveAsync(call, bytes, retainedBytes: 0, cancellationToken);
         }
         catch
         {
@@ -169,38 +167,39 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <exception cref="RpcException">
     /// RESOURCE_EXHAUSTED if the connection's budget is exhausted, or the port cannot provide the memory in time.
     /// </exception>
-    public async ValueTask TakeRequestAsync(CallMemory call, long bytes, CancellationToken cancellationToken)
+    public async ValueTask ReserveRequestAsync(CallMemoryTracker call, long bytes, CancellationToken cancellationToken)
     {
-        if (!Requests.TryTake(bytes))
+        if (!RequestMemory.TryReserve(bytes))
         {
             throw new ServerError(
                 ErrorKind.ResourceExhausted,
-                $"the request needs {bytes} bytes, but requests in progress already use {Requests.Taken} of this connection's "
-                    + $"{all.Limits.Bytes / RequestShare} bytes; nothing was written; "
+                $"the request needs {bytes} bytes, but requests in progress already use {RequestMemory.ReservedBytes} of this connection's "
+                    + $"{manager.Limits.MaxCallMemoryBytes / RequestMemoryShareDivisor} bytes; nothing was written; "
                     + "send fewer large requests at a time").ToRpcException();
         }
 
         try
         {
-            await all.TakeAsync(call, bytes, kept: Math.Min(bytes, ConnectionLimits.StreamWindowBytes), cancellationToken);
+            await manager.ReserveAsync(call, bytes, retainedBytes: Math.Min(bytes, ListenerLimits.StreamWindowBytes), cancellationToken);
         }
         catch
         {
-            Requests.Release(bytes);
+            RequestMemory.Release(bytes);
             throw;
         }
     }
 
     /// <summary>Returns the identity in the client's certificate. Cached, because a connection's certificate never changes.</summary>
-    public Caller Certified(X509Certificate2? certificate) => _certified ??= certificate is null ? Caller.Unknown : Caller.Of(certificate);
+    public Caller GetCertificateCaller(X509Certificate2? certificate) =>
+        _certificateCaller ??= certificate is null ? Caller.Anonymous : Caller.FromCertificate(certificate);
 
     /// <summary>Returns the site identity in the client's certificate, for connections to the replication port.</summary>
-    public Caller CertifiedSite(X509Certificate2? certificate) => _certified ??= Caller.OfSite(certificate);
+    public Caller GetCertificateSite(X509Certificate2? certificate) => _certificateCaller ??= Caller.FromSiteCertificate(certificate);
 
     /// <summary>Closes the connection gracefully, giving calls in flight a short time to finish.</summary>
     public void Close(string reason, TimeProvider time)
     {
-        if (!_wasUsed || context.Features.Get<IConnectionLifetimeNotificationFeature>() is not { } lifetime)
+        if (!_wasEverUsed || context.Features.Get<IConnectionLifetimeNotificationFeature>() is not { } lifetime)
         {
             Abort(reason);
             return;
@@ -215,11 +214,10 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
                 timer?.Dispose();
             },
             null,
-            CloseTime,
+            GracefulCloseTimeout,
             Timeout.InfiniteTimeSpan);
     }
 
-    /// <summary>Closes the connection and aborts its calls.</summary>
     public void Abort(string reason)
     {
         IsAborted = true;

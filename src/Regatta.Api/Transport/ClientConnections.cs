@@ -16,93 +16,91 @@ namespace Regatta.Api.Transport;
 /// At the connection limit, it closes a connection that was not used recently. At the memory limit, it closes the connection that holds the
 /// most memory, counting only memory held for more than a second.
 /// </remarks>
-internal sealed partial class ClientConnections(ConnectionLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
+internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {
     // When memory is low, we may close a connection if one of its calls has held memory for this long. On a usable network link, a message
     // never stalls for this long.
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MemoryHoldTimeout = TimeSpan.FromSeconds(1);
 
     // The maximum time that a call waits for memory. We free memory by closing connections one at a time, so this must be long enough to
     // close many.
-    private static readonly TimeSpan LongestWait = 5 * Patience;
+    private static readonly TimeSpan MemoryWaitTimeout = 5 * MemoryHoldTimeout;
 
     // When memory is low, we look for a connection to close at most this often. The pause gives the connections that we have already closed
     // time to release their memory.
-    private static readonly TimeSpan SearchInterval = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MinEvictionInterval = TimeSpan.FromMilliseconds(50);
 
     private static readonly TimeSpan LogInterval = TimeSpan.FromSeconds(10);
 
     // The maximum number of connections to examine when looking for one to evict in favor of a new connection.
-    private const int MostLookedAt = 1000;
+    private const int MaxEvictionCandidates = 1000;
 
     private readonly Lock _gate = new();
-    private readonly List<ClientConnection> _open = [];
-    private readonly WaitingMessages _waiting = new(limits.WaitingBytes);
-    private int _closing;
-    private int _hand;
-    private long _held;
-    private long _growth;
-    private long _buffered;
+    private readonly List<ClientConnection> _connections = [];
+    private readonly MemoryWaiterLimiter _waitingMessages = new(limits.MaxWaitingBytes);
+    private int _closingCount;
+    private int _evictionScanIndex;
+    private long _reservedBytes;
+    private long _requestExpansionBytes;
+    private long _transportBufferBytes;
     private int _isShedding;
-    private long _searched;
-    private long _logged;
-    private int _closed;
+    private long _lastEvictionScanAt;
+    private long _lastEvictionLogAt;
+    private int _evictedCount;
 
-    public ConnectionLimits Limits => limits;
+    public ListenerLimits Limits => limits;
 
     public TimeProvider Time => time;
 
-    public LargeReads LargeReads { get; } = new(time);
+    public LargeReadLimiter LargeReads { get; } = new(time);
 
-    public StrangerCalls Strangers { get; } = new(limits.StrangerBytes / CallMemory.Least);
+    public UnauthenticatedCallLimiter UnauthenticatedCalls { get; } =
+        new(limits.MaxUnauthenticatedBytes / CallMemoryTracker.MinChargeBytes);
 
     public HeapMonitor? Heap { get; init; }
 
-    public HandshakeLimit Handshakes { get; } = new(limits.Handshakes, time);
+    public TlsHandshakeLimiter Handshakes { get; } = new(limits.MaxPendingTlsHandshakes, time);
 
-    public IReadOnlyList<ClientConnection> Open
+    public IReadOnlyList<ClientConnection> OpenConnections
     {
         get
         {
             lock (_gate)
-                return [.. _open];
+                return [.. _connections];
         }
     }
 
-    /// <summary>The number of open connections.</summary>
     public int Count
     {
         get
         {
             lock (_gate)
-                return _open.Count;
+                return _connections.Count;
         }
     }
 
-    /// <summary>The bytes currently held by the port's calls and their messages.</summary>
-    public long Held => Volatile.Read(ref _held);
+    public long ReservedBytes => Volatile.Read(ref _reservedBytes);
 
-    public long Now => time.GetTimestamp();
+    public long NowTimestamp => time.GetTimestamp();
 
     /// <summary>
     /// Whether memory use is so far over the limit that there is no room even for a small call. If so, reading this property also tries to
     /// free memory by closing a connection.
     /// </summary>
-    public bool IsFull
+    public bool IsMemoryExhausted
     {
         get
         {
-            if (Held <= limits.Bytes + (limits.Bytes / 2))
+            if (ReservedBytes <= limits.MaxCallMemoryBytes + (limits.MaxCallMemoryBytes / 2))
                 return false;
-            MakeRoom();
+            EvictForMemory();
             return true;
         }
     }
 
-    /// <summary>Serves a connection until it ends.</summary>
     public async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        using ConnectionBuffers? buffers = context.Features.Get<IMemoryPoolFeature>() is { } shared ? new(shared.MemoryPool, this) : null;
+        using ConnectionBufferPool? buffers = context.Features.Get<IMemoryPoolFeature>() is { } pool ? new(pool.MemoryPool, this) : null;
         context.Features.Set<IMemoryPoolFeature>(buffers);
         ClientConnection connection = new(this, context) { Buffers = buffers };
         context.Features.Set(connection);
@@ -127,38 +125,40 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     /// Tries to reserve memory for a large message. Returns false if that would exceed the limit. If no other memory is reserved, it
     /// succeeds for a message of any size.
     /// </summary>
-    public bool TryTake(long bytes)
+    public bool TryReserve(long bytes)
     {
-        long held = Interlocked.Add(ref _held, bytes);
-        if (held <= limits.Bytes || held == bytes)
+        long heldBytes = Interlocked.Add(ref _reservedBytes, bytes);
+        if (heldBytes <= limits.MaxCallMemoryBytes || heldBytes == bytes)
             return true;
         Release(bytes);
-        MakeRoom();
+        EvictForMemory();
         return false;
     }
 
     /// <summary>Reserves memory for a large message. If there is not enough, waits for other calls to release theirs.</summary>
-    /// <param name="kept">The bytes of the message that are in memory during the wait.</param>
+    /// <param name="retainedBytes">The bytes of the message that are in memory during the wait.</param>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time, or too much is waiting.</exception>
-    public ValueTask TakeAsync(CallMemory call, long bytes, long kept, CancellationToken cancellationToken) =>
-        TakeAsync(call, bytes, kept, ByteString.Empty, cancellationToken);
+    public ValueTask ReserveAsync(CallMemoryTracker call, long bytes, long retainedBytes, CancellationToken cancellationToken) =>
+        ReserveAsync(call, bytes, retainedBytes, ByteString.Empty, cancellationToken);
 
     /// <summary>Reserves memory for a message, of which other waiting calls may keep the part <paramref name="shared"/> too.</summary>
-    public async ValueTask TakeAsync(CallMemory call, long bytes, long kept, ByteString shared, CancellationToken cancellationToken)
+    public async ValueTask ReserveAsync(
+        CallMemoryTracker call, long bytes, long retainedBytes, ByteString shared, CancellationToken cancellationToken)
     {
-        if (TryTake(bytes))
+        if (TryReserve(bytes))
             return;
-        long began = Now;
-        call.WaitsForOthers = true;
+        long startedAt = NowTimestamp;
+        call.IsWaitingForMemory = true;
         try
         {
-            await _waiting.TrackAsync(kept, shared, async displaced =>
+            await _waitingMessages.TrackAsync(retainedBytes, shared, async displaced =>
             {
-                while (!TryTake(bytes))
+                while (!TryReserve(bytes))
                 {
-                    if (displaced.IsCompleted || time.GetElapsedTime(began) > LongestWait || (IsFull && !call.IsOneOfFew))
-                        throw Full();
-                    await displaced.WaitAsync(SearchInterval, time, cancellationToken)
+                    if (displaced.IsCompleted || time.GetElapsedTime(startedAt) > MemoryWaitTimeout
+                        || (IsMemoryExhausted && !call.ConnectionHasFewCalls))
+                        throw MemoryExhaustedError();
+                    await displaced.WaitAsync(MinEvictionInterval, time, cancellationToken)
                         .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                     cancellationToken.ThrowIfCancellationRequested();
                 }
@@ -166,92 +166,93 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         }
         finally
         {
-            call.WaitsForOthers = false;
+            call.IsWaitingForMemory = false;
         }
     }
 
-    /// <summary>Reserves memory for the growth of a request (see <see cref="RequestBudget"/>). A negative amount releases it.</summary>
-    public bool TryGrow(long bytes)
+    /// <summary>
+    /// Reserves memory for the growth of a request (see <see cref="RequestExpansionBudget"/>). A negative amount releases it.
+    /// </summary>
+    public bool TryReserveExpansion(long bytes)
     {
-        if (Interlocked.Add(ref _growth, bytes) <= limits.TotalGrowth || bytes <= 0)
+        if (Interlocked.Add(ref _requestExpansionBytes, bytes) <= limits.MaxTotalExpansionBytes || bytes <= 0)
         {
-            Take(bytes);
+            ForceReserve(bytes);
             return true;
         }
 
-        Interlocked.Add(ref _growth, -bytes);
-        MakeRoom();
+        Interlocked.Add(ref _requestExpansionBytes, -bytes);
+        EvictForMemory();
         return false;
     }
 
-    /// <summary>Creates the error for a call that is refused for lack of memory.</summary>
-    public RpcException Full() => new ServerError(
+    public RpcException MemoryExhaustedError() => new ServerError(
         ErrorKind.ResourceExhausted,
-        $"the node is too busy to accept the request: calls in progress use {Held} bytes of memory, "
-            + $"and limits.max-call-bytes is {limits.Bytes}; nothing was written; try again later")
+        $"the node is too busy to accept the request: calls in progress use {ReservedBytes} bytes of memory, "
+            + $"and limits.max-call-bytes is {limits.MaxCallMemoryBytes}; nothing was written; try again later")
         .ToRpcException();
 
-    /// <summary>Reserves memory unconditionally, even if that exceeds the port's limit.</summary>
-    public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
+    public void ForceReserve(long bytes) => Interlocked.Add(ref _reservedBytes, bytes);
 
-    public void Release(long bytes) => Interlocked.Add(ref _held, -bytes);
+    public void Release(long bytes) => Interlocked.Add(ref _reservedBytes, -bytes);
 
-    /// <summary>Records a change of <see cref="ConnectionBuffers"/>. Closes connections if far more is buffered than reserved.</summary>
-    public void CountBuffers(long bytes)
+    /// <summary>Records a change of <see cref="ConnectionBufferPool"/>. Closes connections if far more is buffered than reserved.</summary>
+    public void AddBufferedBytes(long bytes)
     {
-        Interlocked.Add(ref _buffered, bytes);
-        if (bytes > 0 && HasTooManyBuffers && Interlocked.Exchange(ref _isShedding, 1) == 0)
-            ShedBuffers();
+        Interlocked.Add(ref _transportBufferBytes, bytes);
+        if (bytes > 0 && IsOverHardBufferLimit && Interlocked.Exchange(ref _isShedding, 1) == 0)
+            EvictForBufferMemory();
     }
 
-    public bool HasManyBuffers => Volatile.Read(ref _buffered) > limits.Bytes / 8;
+    public bool IsOverSoftBufferLimit => Volatile.Read(ref _transportBufferBytes) > limits.MaxCallMemoryBytes / 8;
 
-    private bool HasTooManyBuffers => Volatile.Read(ref _buffered) > Held + (2 * limits.WaitingBytes);
+    private bool IsOverHardBufferLimit => Volatile.Read(ref _transportBufferBytes) > ReservedBytes + (2 * limits.MaxWaitingBytes);
 
-    private void ShedBuffers()
+    private void EvictForBufferMemory()
     {
-        ClientConnection? worst;
+        ClientConnection? victim;
         lock (_gate)
         {
-            worst = _open.MaxBy(one => one.Buffers?.Bytes - one.HeldFor(TimeSpan.Zero, time));
-            if (worst is { IsClosing: false })
-                Evict(worst, worst.Buffers!.Bytes);
+            victim =
+                _connections.MaxBy(connection => connection.Buffers?.RentedBytes - connection.GetBytesHeldLongerThan(TimeSpan.Zero, time));
+            if (victim is { IsClosing: false })
+                Evict(victim, victim.Buffers!.RentedBytes);
         }
 
-        worst?.Buffers!.Dispose();
+        victim?.Buffers!.Dispose();
         Volatile.Write(ref _isShedding, 0);
         // Abort on another thread, because the caller holds locks of the web server.
-        ThreadPool.QueueUserWorkItem(static one => one?.Abort("it had the most unread bytes while memory was low"), worst, true);
+        ThreadPool.QueueUserWorkItem(static target => target?.Abort("it had the most unread bytes while memory was low"), victim, true);
     }
 
-    private void Evict(ClientConnection connection, long held)
+    private void Evict(ClientConnection connection, long heldBytes)
     {
         BeginClosing(connection);
-        _closed++;
-        if (_logged != 0 && time.GetElapsedTime(_logged) <= LogInterval)
+        _evictedCount++;
+        if (_lastEvictionLogAt != 0 && time.GetElapsedTime(_lastEvictionLogAt) <= LogInterval)
             return;
-        LogClosed(_closed, connection.Remote, held, limits.Bytes);
-        (_logged, _closed) = (Now, 0);
+        LogClosed(_evictedCount, connection.RemoteAddress, heldBytes, limits.MaxCallMemoryBytes);
+        (_lastEvictionLogAt, _evictedCount) = (NowTimestamp, 0);
     }
 
     private bool TryAdd(ClientConnection connection)
     {
-        ClientConnection? replaced = null;
+        ClientConnection? victim = null;
         lock (_gate)
         {
-            if (_open.Count - _closing >= limits.Connections)
+            if (_connections.Count - _closingCount >= limits.MaxConnections)
             {
-                replaced = _closing < limits.Connections ? LeastUsed() : null;
-                if (replaced is null)
+                victim = _closingCount < limits.MaxConnections ? PickEvictionVictim() : null;
+                if (victim is null)
                     return false;
-                BeginClosing(replaced);
+                BeginClosing(victim);
             }
 
-            connection.Position = _open.Count;
-            _open.Add(connection);
+            connection.IndexInOpenConnections = _connections.Count;
+            _connections.Add(connection);
         }
 
-        replaced?.Close("it was idle, and the port has reached its connection limit", time);
+        victim?.Close("it was idle, and the port has reached its connection limit", time);
         return true;
     }
 
@@ -260,78 +261,78 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         lock (_gate)
         {
             if (connection.IsClosing)
-                _closing--;
-            ClientConnection last = _open[^1];
-            _open[connection.Position] = last;
-            last.Position = connection.Position;
-            _open.RemoveAt(_open.Count - 1);
+                _closingCount--;
+            ClientConnection last = _connections[^1];
+            _connections[connection.IndexInOpenConnections] = last;
+            last.IndexInOpenConnections = connection.IndexInOpenConnections;
+            _connections.RemoveAt(_connections.Count - 1);
         }
     }
 
     private void BeginClosing(ClientConnection connection)
     {
         connection.IsClosing = true;
-        _closing++;
+        _closingCount++;
     }
 
     /// <summary>
     /// Picks a connection to evict, using the clock (second-chance) algorithm. Looks for one that has been unused since it was last
     /// examined, and prefers one with no pending calls.
     /// </summary>
-    private ClientConnection? LeastUsed()
+    private ClientConnection? PickEvictionVictim()
     {
-        ClientConnection? withCalls = null;
-        for (int looked = 0; looked < Math.Min(2 * _open.Count, MostLookedAt); looked++)
+        ClientConnection? busyCandidate = null;
+        for (int i = 0; i < Math.Min(2 * _connections.Count, MaxEvictionCandidates); i++)
         {
-            _hand = (_hand + 1) % _open.Count;
-            ClientConnection next = _open[_hand];
-            if (next.IsClosing || next.ClearUsed())
+            _evictionScanIndex = (_evictionScanIndex + 1) % _connections.Count;
+            ClientConnection candidate = _connections[_evictionScanIndex];
+            if (candidate.IsClosing || candidate.TestAndClearRecentlyUsed())
                 continue;
-            if (!next.HasCalls)
-                return next;
-            withCalls ??= next;
+            if (!candidate.HasPendingCalls)
+                return candidate;
+            busyCandidate ??= candidate;
         }
 
-        return withCalls;
+        return busyCandidate;
     }
 
     /// <summary>
     /// Closes the connection that holds the most memory, counting only memory held for more than a second. Does nothing if the connections
     /// that are already closing will free enough.
     /// </summary>
-    private void MakeRoom()
+    private void EvictForMemory()
     {
-        ClientConnection? worst = null;
-        long most = 0;
-        long largest = 0;
+        ClientConnection? victim = null;
+        long victimBytes = 0;
+        long largestBytes = 0;
         lock (_gate)
         {
-            if (_searched != 0 && time.GetElapsedTime(_searched) < SearchInterval)
+            if (_lastEvictionScanAt != 0 && time.GetElapsedTime(_lastEvictionScanAt) < MinEvictionInterval)
                 return;
-            _searched = Now;
-            long left = Held;
-            foreach (ClientConnection connection in _open)
+            _lastEvictionScanAt = NowTimestamp;
+            long remainingBytes = ReservedBytes;
+            foreach (ClientConnection connection in _connections)
             {
-                long held = connection.HeldFor(connection.IsClosing ? TimeSpan.Zero : Patience, time);
+                long heldBytes = connection.GetBytesHeldLongerThan(connection.IsClosing ? TimeSpan.Zero : MemoryHoldTimeout, time);
                 if (connection.IsClosing)
                 {
-                    left -= held;
+                    remainingBytes -= heldBytes;
                     continue;
                 }
 
-                if (held > most)
-                    (worst, most) = (connection, held);
-                largest = Math.Max(largest, connection.HeldFor(TimeSpan.Zero, time));
+                if (heldBytes > victimBytes)
+                    (victim, victimBytes) = (connection, heldBytes);
+                largestBytes = Math.Max(largestBytes, connection.GetBytesHeldLongerThan(TimeSpan.Zero, time));
             }
 
-            // Spare `worst` if it is not the main cause: another connection holds over twice as much memory, though not yet for a full
+            // Spare `victim` if it is not the main cause: another connection holds over twice as much memory, though not yet for a full
             // second. Also spare it if the connections that are already closing will bring memory use down to half the limit.
-            if (worst is null || most < largest / 2 || left <= limits.Bytes / 2)
+            if (victim is null || victimBytes < largestBytes / 2 || remainingBytes <= limits.MaxCallMemoryBytes / 2)
                 return;
-            Evict(worst, most);
+            Evict(victim, victimBytes);
         }
 
-        worst.Abort("it used the most memory for more than a second while other connections needed it");
+        victim.Abort("it used the most memory for more than a second while other connections needed it");
     }
 
     [LoggerMessage(

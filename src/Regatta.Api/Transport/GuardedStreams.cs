@@ -10,7 +10,7 @@ namespace Regatta.Api.Transport;
 /// Wraps the reply stream of a call to reserve memory for large messages. A write after the call has ended is reported as a cancellation,
 /// instead of the gRPC library's <see cref="InvalidOperationException"/>.
 /// </summary>
-internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallContext context) : IServerStreamWriter<T>
+internal sealed class MemoryReservingStreamWriter<T>(IServerStreamWriter<T> inner, ServerCallContext context) : IServerStreamWriter<T>
 {
     public WriteOptions? WriteOptions
     {
@@ -24,20 +24,21 @@ internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallC
     {
         try
         {
-            long bytes = CallMemory.LargeSize(message);
+            long bytes = CallMemoryTracker.GetSizeIfLarge(message);
             if (bytes == 0)
                 await inner.WriteAsync(message, cancellationToken);
             else
-                await CallMemory.Of(context).SendAsync(bytes, SharedPart(message), () => inner.WriteAsync(message, cancellationToken));
+                await CallMemoryTracker.Of(context)
+                    .ReserveAndSendAsync(bytes, GetSharedPayload(message), () => inner.WriteAsync(message, cancellationToken));
         }
-        catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
+        catch (InvalidOperationException e) when (CallEndDetector.HasEnded(context))
         {
             throw new OperationCanceledException(e.Message, e, context.CancellationToken);
         }
     }
 
     // Follower sites share their batches of changes, so hundreds of them can wait with the same one. A large batch ends its message.
-    private static ByteString SharedPart(T message) =>
+    private static ByteString GetSharedPayload(T message) =>
         message is FollowResponse { Updates: [.., var last] } ? last.Commands : ByteString.Empty;
 }
 
@@ -45,7 +46,7 @@ internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallC
 /// Wraps the request stream of a call. A malformed frame ends the call with INVALID_ARGUMENT; reading after the call has ended is reported
 /// as a cancellation.
 /// </summary>
-internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallContext context) : IAsyncStreamReader<T>
+internal sealed class ErrorMappingStreamReader<T>(IAsyncStreamReader<T> inner, ServerCallContext context) : IAsyncStreamReader<T>
 {
     public T Current => inner.Current;
 
@@ -55,7 +56,7 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
         {
             return await inner.MoveNext(cancellationToken);
         }
-        catch (Exception e) when (LibraryErrors.Of(e) is { } error)
+        catch (Exception e) when (GrpcLibraryErrors.Translate(e) is { } error)
         {
             throw error.ToRpcException();
         }
@@ -64,7 +65,7 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
             // The client reset the stream. Report the cancellation here, because the call's token might not be cancelled yet.
             throw new ServerException(ErrorKind.Cancelled, "the client has closed the stream");
         }
-        catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
+        catch (InvalidOperationException e) when (CallEndDetector.HasEnded(context))
         {
             throw new OperationCanceledException(e.Message, e, context.CancellationToken);
         }

@@ -12,19 +12,20 @@ namespace Regatta.Api.Transport;
 /// Implements the standard gRPC health check (grpc.health.v1). Reports the node's readiness if the request's <c>service</c> field is empty
 /// or names a gRPC service. Reports a table's readiness and lag if the field names a table.
 /// </summary>
-internal sealed class HealthService(Readiness readiness, HealthCheck check, TimeProvider time) : Health.HealthBase
+internal sealed class HealthService(NodeReadiness readiness, HealthCheck check, TimeProvider time) : Health.HealthBase
 {
     // How often Watch polls. Raft groups do not signal changes in their health, and a check costs only a few memory reads.
-    private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
-    private static readonly HashSet<string> NodeNames =
+    private static readonly HashSet<string> NodeServiceNames =
         ["", "regatta.v1.KV", "regatta.v1.Cluster", "regatta.v1.Tables", "regatta.v1ext.Site"];
 
     public override Task<HealthCheckResponse> Check(HealthCheckRequest request, ServerCallContext context)
     {
-        HealthCheckResponse.Types.ServingStatus status = Status(request.Service);
-        if (check.LagOf(GrpcCall.Of(context), request.Service) is { } lag)
-            context.ResponseTrailers.Add(EndpointChoice.LagTrailer, Freshness.Milliseconds(lag).ToString(CultureInfo.InvariantCulture));
+        HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service);
+        if (check.GetLag(IncomingGrpcCall.Of(context), request.Service) is { } lag)
+            context.ResponseTrailers.Add(
+                EndpointSelector.LagTrailerName, ReadFreshnessGate.CeilingMs(lag).ToString(CultureInfo.InvariantCulture));
         return status == HealthCheckResponse.Types.ServingStatus.ServiceUnknown
             ? throw new RpcException(new Status(StatusCode.NotFound, $"'{request.Service}' is neither a table nor a service of this node"))
             : Task.FromResult(new HealthCheckResponse { Status = status });
@@ -33,23 +34,23 @@ internal sealed class HealthService(Readiness readiness, HealthCheck check, Time
     public override async Task Watch(
         HealthCheckRequest request, IServerStreamWriter<HealthCheckResponse> responseStream, ServerCallContext context)
     {
-        CancellationToken cancelled = context.CancellationToken;
-        using PeriodicTimer timer = new(Period, time);
-        HealthCheckResponse.Types.ServingStatus? sent = null;
+        CancellationToken cancellationToken = context.CancellationToken;
+        using PeriodicTimer timer = new(PollInterval, time);
+        HealthCheckResponse.Types.ServingStatus? lastStatus = null;
         do
         {
-            HealthCheckResponse.Types.ServingStatus status = Status(request.Service);
-            if (status != sent)
-                await responseStream.WriteAsync(new HealthCheckResponse { Status = status }, cancelled);
-            sent = status;
+            HealthCheckResponse.Types.ServingStatus status = GetStatus(request.Service);
+            if (status != lastStatus)
+                await responseStream.WriteAsync(new HealthCheckResponse { Status = status }, cancellationToken);
+            lastStatus = status;
         }
-        while (!readiness.IsStopping && await timer.WaitForNextTickAsync(cancelled));
+        while (!readiness.IsStopping && await timer.WaitForNextTickAsync(cancellationToken));
     }
 
-    private HealthCheckResponse.Types.ServingStatus Status(string name)
+    private HealthCheckResponse.Types.ServingStatus GetStatus(string name)
     {
-        bool? ready = readiness.IsReady(name) ?? (NodeNames.Contains(name) ? readiness.Reasons().Count == 0 : null);
-        return ready switch
+        bool? isReady = readiness.IsReady(name) ?? (NodeServiceNames.Contains(name) ? readiness.GetNotReadyReasons().Count == 0 : null);
+        return isReady switch
         {
             null => HealthCheckResponse.Types.ServingStatus.ServiceUnknown,
             true => HealthCheckResponse.Types.ServingStatus.Serving,

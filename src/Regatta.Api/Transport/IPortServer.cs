@@ -2,7 +2,6 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>The server of one listening port.</summary>
 internal interface IPortServer : IAsyncDisposable
 {
     /// <summary>

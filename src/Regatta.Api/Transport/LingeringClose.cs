@@ -17,8 +17,8 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
     public PipeWriter Output => socket.Output;
 
     /// <summary>
-    /// Serves a connection. If the node requested the close, then waits up to <see cref="ClientConnection.CloseTime"/> for the client to
-    /// close its end.
+    /// Serves a connection. If the node requested the close, then waits up to <see cref="ClientConnection.GracefulCloseTimeout"/> for the
+    /// client to close its end.
     /// </summary>
     public static async Task ServeAsync(ConnectionContext context, ConnectionDelegate next, TimeProvider time)
     {
@@ -37,14 +37,15 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
         // by causing such errors.
         if (context.Features.Get<IConnectionLifetimeNotificationFeature>()?.ConnectionClosedRequested.IsCancellationRequested != true)
             return;
-        using CancellationTokenSource ended = new();
-        Task draining = DrainAsync();
-        await Task.Delay(ClientConnection.CloseTime, time, context.ConnectionClosed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await ended.CancelAsync();
-        await draining.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        using CancellationTokenSource cancellation = new();
+        Task drainTask = DrainAsync();
+        await Task.Delay(ClientConnection.GracefulCloseTimeout, time, context.ConnectionClosed)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await cancellation.CancelAsync();
+        await drainTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
         // The client's close is noticed only after all bytes before it have been read.
-        async Task DrainAsync() => await socket.Input.CopyToAsync(Stream.Null, ended.Token);
+        async Task DrainAsync() => await socket.Input.CopyToAsync(Stream.Null, cancellation.Token);
     }
 
     public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>

@@ -11,36 +11,36 @@ namespace Regatta.Api.Transport;
 internal sealed partial class LoadShedder
 {
     // Calls that have reserved less than this together are not what fills the heap.
-    private const long MinBytes = 8 * CallMemory.Least;
+    private const long MinReservedBytesToShed = 8 * CallMemoryTracker.MinChargeBytes;
 
-    private readonly ConcurrentQueue<ClientConnections> _ports = new();
+    private readonly ConcurrentQueue<ClientConnections> _portLimiters = new();
     private readonly ILogger _logger;
 
     public LoadShedder(ILogger<LoadShedder> logger)
     {
         _logger = logger;
-        Heap = new HeapMonitor(Shed);
+        Heap = new HeapMonitor(CloseHeaviestConnections);
     }
 
     public HeapMonitor Heap { get; }
 
-    public void Add(ClientConnections port) => _ports.Enqueue(port);
+    public void Add(ClientConnections port) => _portLimiters.Enqueue(port);
 
     /// <summary>Closes the fewest connections that together hold half of the memory that calls have reserved.</summary>
-    private void Shed()
+    private void CloseHeaviestConnections()
     {
         (ClientConnection Connection, long Bytes)[] busiest =
         [
-            .. _ports.SelectMany(static port => port.Open).Where(static one => !one.IsAborted)
-                .Select(static one => (one, one.Held)).OrderByDescending(static one => one.Held),
+            .. _portLimiters.SelectMany(static port => port.OpenConnections).Where(static connection => !connection.IsAborted)
+                .Select(static entry => (entry, entry.ReservedBytes)).OrderByDescending(static entry => entry.ReservedBytes),
         ];
-        long total = busiest.Sum(static one => one.Bytes);
-        if (total < MinBytes)
+        long total = busiest.Sum(static entry => entry.Bytes);
+        if (total < MinReservedBytesToShed)
             return;
-        int closed = 0;
-        for (long freed = 0; freed < total / 2; freed += busiest[closed++].Bytes)
-            busiest[closed].Connection.Abort("it was among the busiest while the node's heap was nearly full");
-        LogShed(closed, busiest[0].Connection.Remote);
+        int closedCount = 0;
+        for (long freedBytes = 0; freedBytes < total / 2; freedBytes += busiest[closedCount++].Bytes)
+            busiest[closedCount].Connection.Abort("it was among the busiest while the node's heap was nearly full");
+        LogShed(closedCount, busiest[0].Connection.RemoteAddress);
     }
 
     [LoggerMessage(

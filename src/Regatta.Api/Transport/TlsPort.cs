@@ -6,25 +6,24 @@ using Regatta.Security;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>The TLS settings of one port: its certificates, and whether clients must present one.</summary>
-internal sealed record PortSecurity(CertificateStore Certificates, bool NeedsClientCertificate);
+internal sealed record PortTlsSettings(CertificateStore Certificates, bool NeedsClientCertificate);
 
 /// <summary>
 /// Adds TLS to a port. Each handshake uses the most recently loaded certificates. When a client is rejected, the reason is logged, at most
 /// once every ten seconds.
 /// </summary>
-internal sealed partial class TlsPort(string option, PortSecurity security, TimeProvider time, ILogger<TlsPort> logger)
+internal sealed partial class TlsPort(string option, PortTlsSettings security, TimeProvider time, ILogger<TlsPort> logger)
 {
     private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan LogInterval = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan RefusalLogInterval = TimeSpan.FromSeconds(10);
 
     private readonly Lock _gate = new();
-    private long _logged;
-    private int _refused;
+    private long _lastRefusalLogAt;
+    private int _refusedCount;
 
-    public PortSecurity Security => security;
+    public PortTlsSettings Security => security;
 
-    public void Use(ListenOptions listen)
+    public void EnableTls(ListenOptions listen)
     {
         listen.UseHttps(new TlsHandshakeCallbackOptions
         {
@@ -32,30 +31,32 @@ internal sealed partial class TlsPort(string option, PortSecurity security, Time
             OnConnection = async context =>
             {
                 ClientConnection connection = context.Connection.Features.Get<ClientConnection>()!;
-                using CancellationTokenSource wait =
+                using CancellationTokenSource cancellation =
                     CancellationTokenSource.CreateLinkedTokenSource(context.CancellationToken, connection.Closed);
-                await connection.All.Handshakes.EnterAsync(
-                    connection.HandshakeEnded.Task, () => connection.Abort("its TLS handshake was slow while others waited"), wait.Token);
+                await connection.Manager.Handshakes.EnterAsync(
+                    connection.HandshakeEnded.Task, () => connection.Abort("its TLS handshake was slow while others waited"),
+                    cancellation.Token);
                 return Security.Certificates.Current.ForServer(
-                    Security.NeedsClientCertificate, Refused, () => connection.Close("its certificate is no longer valid", time), time);
+                    Security.NeedsClientCertificate, OnClientRefused, () => connection.Close("its certificate is no longer valid", time),
+                    time);
             },
         });
         listen.Use(static next => connection =>
         {
             connection.Features.Get<ClientConnection>()!.HandshakeEnded.SetResult();
-            return BatchedOutput.ServeAsync(connection, next);
+            return TlsWriteBatchingPipe.ServeAsync(connection, next);
         });
     }
 
-    private void Refused(string reason)
+    private void OnClientRefused(string reason)
     {
         lock (_gate)
         {
-            _refused++;
-            if (_logged != 0 && time.GetElapsedTime(_logged) < LogInterval)
+            _refusedCount++;
+            if (_lastRefusalLogAt != 0 && time.GetElapsedTime(_lastRefusalLogAt) < RefusalLogInterval)
                 return;
-            LogRefused(option, _refused, reason);
-            (_logged, _refused) = (time.GetTimestamp(), 0);
+            LogRefused(option, _refusedCount, reason);
+            (_lastRefusalLogAt, _refusedCount) = (time.GetTimestamp(), 0);
         }
     }
 

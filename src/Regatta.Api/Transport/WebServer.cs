@@ -15,8 +15,8 @@ using Regatta.Transport;
 namespace Regatta.Api.Transport;
 
 /// <summary>An HTTP server on one port. All settings come from the node's options, none from the environment or files.</summary>
-/// <param name="option">The name of the option that sets the address, such as <c>api.address</c>, for error messages.</param>
-internal sealed class WebServer(string option, ListenAddress address, WebApplication application) : IPortServer
+/// <param name="optionName">The name of the option that sets the address, such as <c>api.address</c>, for error messages.</param>
+internal sealed class WebServer(string optionName, ListenAddress address, WebApplication application) : IPortServer
 {
     // What is read ahead from each socket. No budget covers it, and the default is a megabyte.
     private const int ReadAheadBytes = 64 << 10;
@@ -27,12 +27,12 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
     /// <param name="tls">The TLS settings, or null if the port does not use TLS.</param>
     public static WebApplicationBuilder NewBuilder(
         ListenAddress address, TlsPort? tls, HttpProtocols protocols, ClientConnections connections, ILoggerFactory loggers,
-        Action<KestrelServerLimits> limit)
+        Action<KestrelServerLimits> configureLimits)
     {
         WebApplicationBuilder builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.RemoveAll<ILoggerFactory>();
-        builder.Services.AddSingleton<ILoggerFactory>(new QuietLoggers(loggers));
-        builder.Services.AddSingleton<IHostLifetime>(new InertLifetime());
+        builder.Services.AddSingleton<ILoggerFactory>(new QuietLoggerFactory(loggers));
+        builder.Services.AddSingleton<IHostLifetime>(new NoOpLifetime());
         builder.Services.AddRoutingCore();
         builder.WebHost.UseKestrelCore();
         builder.WebHost.UseKestrelHttpsConfiguration();
@@ -40,12 +40,13 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         builder.Services.RemoveAll<IConnectionListenerFactory>();
         builder.Services.AddSingleton<IConnectionListenerFactory>(
             services =>
-                new BoundedTransport(ActivatorUtilities.CreateInstance<SocketTransportFactory>(services), connections.Limits.Sockets));
+                new SocketLimitingTransport(
+                    ActivatorUtilities.CreateInstance<SocketTransportFactory>(services), connections.Limits.MaxSockets));
         builder.WebHost.ConfigureKestrel(kestrel =>
         {
             kestrel.AddServerHeader = false;
             // A plaintext port must detect the HTTP version from each connection's first bytes. With TLS, the handshake (ALPN) selects it.
-            PrefaceRouter? router = protocols == HttpProtocols.Http1AndHttp2 && tls is null ? new(kestrel) : null;
+            HttpVersionRouter? router = protocols == HttpProtocols.Http1AndHttp2 && tls is null ? new(kestrel) : null;
             kestrel.Listen(address.EndPoint, listen =>
             {
                 listen.Protocols = router is null ? protocols : HttpProtocols.Http2;
@@ -55,9 +56,9 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
                         router.ServeAsync(connection, next, kestrel.Limits.KeepAliveTimeout, connections.Time));
                 if (protocols.HasFlag(HttpProtocols.Http2))
                     listen.Use(next => connection => LingeringClose.ServeAsync(connection, next, connections.Time));
-                tls?.Use(listen);
+                tls?.EnableTls(listen);
             });
-            limit(kestrel.Limits);
+            configureLimits(kestrel.Limits);
         });
         return builder;
     }
@@ -68,12 +69,12 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         {
             await application.StartAsync(cancellationToken);
         }
-        catch (Exception e) when (ListenFailure.Is(e))
+        catch (Exception e) when (ListenFailure.IsListenError(e))
         {
-            throw new IOException(ListenFailure.Describe(option, Address, e), e);
+            throw new IOException(ListenFailure.Describe(optionName, Address, e), e);
         }
-        string bound = application.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.Last();
-        Uri uri = new(bound);
+        string boundAddress = application.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.Last();
+        Uri uri = new(boundAddress);
         Address = Address with { Port = uri.Port, UsesTls = uri.Scheme == Uri.UriSchemeHttps };
     }
 
@@ -86,7 +87,7 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
 /// A host lifetime that does nothing, so that the .NET host does not handle process signals. The <c>regatta</c> command handles them, to
 /// stop the node in an orderly way.
 /// </summary>
-internal sealed class InertLifetime : IHostLifetime
+internal sealed class NoOpLifetime : IHostLifetime
 {
     public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 

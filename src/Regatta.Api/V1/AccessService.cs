@@ -10,68 +10,74 @@ using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Implements the gRPC service regatta.v1ext.Access, which manages access rules and tokens.</summary>
 internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter, Authorizer access) : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
-        admin.GrantAsync(GrpcCall.Of(context), Read(request));
+        admin.GrantAsync(IncomingGrpcCall.Of(context), FromWire(request));
 
     public override Task<AccessChanged> Revoke(WireRule request, ServerCallContext context) =>
-        ChangedAsync(admin.RevokeAsync(GrpcCall.Of(context), Read(request)));
+        ToResponseAsync(admin.RevokeAsync(IncomingGrpcCall.Of(context), FromWire(request)));
 
     public override async Task<ListAccessResponse> List(ListAccessRequest request, ServerCallContext context)
     {
-        AccessPolicy policy = await admin.ListAsync(GrpcCall.Of(context));
-        IEnumerable<AccessRule> rules = policy.Rules.OrderBy(static rule => rule.Who, StringComparer.Ordinal)
-            .ThenBy(static rule => rule.Tables, StringComparer.Ordinal);
+        AccessPolicy policy = await admin.ListAsync(IncomingGrpcCall.Of(context));
+        IEnumerable<AccessRule> rules = policy.Rules.OrderBy(static rule => rule.Principal, StringComparer.Ordinal)
+            .ThenBy(static rule => rule.TablePattern, StringComparer.Ordinal);
         TokenInfo[] tokens = [.. policy.TokensByHash.Values
-            .Select(static token => new TokenInfo { Who = token.Owner.Name, ExpiryMs = token.Expires?.ToUnixTimeMilliseconds() ?? 0 })
+            .Select(static token => new TokenInfo { Who = token.Owner.Name, ExpiryMs = token.ExpiresAt?.ToUnixTimeMilliseconds() ?? 0 })
             .OrderBy(static token => token.Who, StringComparer.Ordinal).ThenBy(static token => token.ExpiryMs)];
         return new ListAccessResponse
         {
-            Rules = { rules.Select(Write) },
+            Rules = { rules.Select(ToWire) },
             Tokens = { tokens.Select(static token => token.Who).Distinct() },
             TokenDetails = { tokens },
-            RevokedKeys = { policy.RevokedKeys.Order(StringComparer.Ordinal) },
+            RevokedKeys = { policy.RevokedKeyHashes.Order(StringComparer.Ordinal) },
         };
     }
 
     public override Task<CreateTokenResponse> CreateToken(CreateTokenRequest request, ServerCallContext context) =>
-        admin.CreateTokenAsync(GrpcCall.Of(context), request.Who, request.TtlMs);
+        admin.CreateTokenAsync(IncomingGrpcCall.Of(context), request.Who, request.TtlMs);
 
     public override Task<AccessChanged> RevokeKey(RevokeKeyRequest request, ServerCallContext context) =>
-        ChangedAsync(admin.RevokeKeyAsync(GrpcCall.Of(context), request.KeyHash));
+        ToResponseAsync(admin.RevokeKeyAsync(IncomingGrpcCall.Of(context), request.KeyHash));
 
     public override Task<AccessChanged> DeleteTokens(DeleteTokensRequest request, ServerCallContext context) =>
-        ChangedAsync(admin.DeleteTokensAsync(GrpcCall.Of(context), request.Who));
+        ToResponseAsync(admin.DeleteTokensAsync(IncomingGrpcCall.Of(context), request.Who));
 
     public override Task<SignInInfo> GetSignIn(GetSignInRequest request, ServerCallContext context) =>
-        Task.FromResult(access.DescribeSignIn(GrpcCall.Of(context)));
+        Task.FromResult(access.GetSignInInfo(IncomingGrpcCall.Of(context)));
 
     public override Task<SiteChange> SetPlacement(SetPlacementRequest request, ServerCallContext context) =>
-        sites.SetAsync(GrpcCall.Of(context), new(request.Placement?.Sites ?? "", [.. request.Placement?.Tables ?? []]), request.DryRun);
+        sites.SetPlacementAsync(
+            IncomingGrpcCall.Of(context), new(request.Placement?.Sites ?? "", [.. request.Placement?.Tables ?? []]), request.DryRun);
 
     public override Task<SiteChange> UnsetPlacement(UnsetPlacementRequest request, ServerCallContext context) =>
-        sites.UnsetAsync(GrpcCall.Of(context), request.Sites, request.DryRun);
+        sites.UnsetPlacementAsync(IncomingGrpcCall.Of(context), request.Sites, request.DryRun);
 
     public override async Task<ListPlacementsResponse> ListPlacements(ListPlacementsRequest request, ServerCallContext context)
     {
-        IEnumerable<Placement> all = await sites.ListAsync(GrpcCall.Of(context));
-        return new() { Placements = { all.Select(static one => new SitePlacement { Sites = one.Sites, Tables = { one.Tables } }) } };
+        IEnumerable<Placement> placements = await sites.ListPlacementsAsync(IncomingGrpcCall.Of(context));
+        return new()
+        {
+            Placements =
+        {
+            placements.Select(static entry => new SitePlacement { Sites = entry.SitePattern, Tables = { entry.TablePatterns } }),
+        }
+        };
     }
 
     public override Task<SiteChange> ForgetSite(ForgetSiteRequest request, ServerCallContext context) =>
-        sites.ForgetAsync(GrpcCall.Of(context), request.Name, request.Force, request.DryRun);
+        sites.ForgetAsync(IncomingGrpcCall.Of(context), request.Name, request.Force, request.DryRun);
 
     public override Task<SiteChange> AdmitSites(AdmitSitesRequest request, ServerCallContext context) =>
-        sites.AdmitAsync(GrpcCall.Of(context), request.Sites, request.DryRun);
+        sites.AdmitRestoredKeysAsync(IncomingGrpcCall.Of(context), request.Sites, request.DryRun);
 
     public override async Task<InviteResponse> Invite(InviteRequest request, ServerCallContext context) =>
-        new() { Tokens = { await inviter.InviteAsync(GrpcCall.Of(context), request) } };
+        new() { Tokens = { await inviter.InviteAsync(IncomingGrpcCall.Of(context), request) } };
 
-    private static async Task<AccessChanged> ChangedAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
+    private static async Task<AccessChanged> ToResponseAsync(Task<long> revision) => new() { Revision = (ulong)await revision };
 
-    private static AccessRule Read(WireRule rule) => new(
+    private static AccessRule FromWire(WireRule rule) => new(
         rule.Who,
         rule.Tables,
         rule.Prefix,
@@ -80,11 +86,11 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
             | (rule.Promote ? AccessRights.Promote : 0) | (rule.Release ? AccessRights.Release : 0)
             | (rule.Hotfix ? AccessRights.Hotfix : 0) | (rule.Reject ? AccessRights.Reject : 0));
 
-    private static WireRule Write(AccessRule rule) => new()
+    private static WireRule ToWire(AccessRule rule) => new()
     {
-        Who = rule.Who,
-        Tables = rule.Tables,
-        Prefix = rule.Prefix,
+        Who = rule.Principal,
+        Tables = rule.TablePattern,
+        Prefix = rule.KeyPrefix,
         Read = rule.Rights.HasFlag(AccessRights.Read),
         Write = rule.Rights.HasFlag(AccessRights.Write),
         Admin = rule.Rights.HasFlag(AccessRights.Admin),

@@ -13,33 +13,39 @@ namespace Regatta.Api.V1;
 /// Implements the gRPC service regatta.v1ext.Backup: sends a table's files to a client, and restores a table from such files.
 /// </summary>
 internal sealed class BackupService(
-    TableCopies copies, TableRestores restores, TableReplacements replacements, AccessAdmin access, OpenStreams streams, TimeProvider time)
+    BackupStreamer copies, TableRestores restores, TableReplacements replacements, AccessAdmin access, StreamShutdownCanceller streams,
+    TimeProvider time)
     : Backup.BackupBase
 {
-    private static readonly ServerError TableFirst = ServerError.Invalid("the first message of the stream must set the field 'table'");
-    private static readonly ServerError NoPart = ServerError.Invalid("every message after the first must set the field 'part'");
-    private static readonly ServerError NoData = ServerError.Invalid("every message after the first must set the field 'data'");
-    private static readonly ServerError EndedEarly = ServerError.Invalid("the client ended the stream while the node expected a message");
+    private static readonly ServerError MissingTableMessageError =
+        ServerError.Invalid("the first message of the stream must set the field 'table'");
+    private static readonly ServerError MissingPartMessageError =
+        ServerError.Invalid("every message after the first must set the field 'part'");
+    private static readonly ServerError MissingDataMessageError =
+        ServerError.Invalid("every message after the first must set the field 'data'");
+    private static readonly ServerError StreamEndedEarlyError =
+        ServerError.Invalid("the client ended the stream while the node expected a message");
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
-            CopyRequest first = await NextAsync(requestStream, time, token);
+            CopyRequest first = await ReadNextAsync(requestStream, time, token);
             if (first.RequestCase != CopyRequest.RequestOneofCase.Table)
-                throw TableFirst.ToException();
-            await copies.CopyAsync(GrpcCall.Of(context), first.Table, PartsAsync(requestStream, token), responseStream.WriteAsync, token);
+                throw MissingTableMessageError.ToException();
+            await copies.CopyAsync(
+                IncomingGrpcCall.Of(context), first.Table, ReadPartsAsync(requestStream, token), responseStream.WriteAsync, token);
         });
 
     public override Task Restore(IAsyncStreamReader<RestoreRequest> requestStream, IServerStreamWriter<RestoreResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
-            RestoreRequest first = await NextAsync(requestStream, time, token);
+            RestoreRequest first = await ReadNextAsync(requestStream, time, token);
             if (first.Table is not { } table)
-                throw TableFirst.ToException();
-            GrpcCall call = GrpcCall.Of(context);
-            using RemoteFiles files = new(requestStream, responseStream, time);
+                throw MissingTableMessageError.ToException();
+            IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+            using ClientBackupFileReader files = new(requestStream, responseStream, time);
             long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
-            await call.EndAsync(error: null);
+            await call.WriteAuditEntryAsync(error: null);
             // Send the reply with a cancellation token that ignores node shutdown. The table is already restored, so a shutdown error would
             // wrongly tell the client that nothing was written.
             await responseStream.WriteAsync(
@@ -50,63 +56,66 @@ internal sealed class BackupService(
     public override Task Replace(IAsyncStreamReader<ReplaceRequest> requestStream, IServerStreamWriter<ReplaceResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>
         {
-            ReplaceRequest first = await NextAsync(requestStream, time, token);
+            ReplaceRequest first = await ReadNextAsync(requestStream, time, token);
             if (first.Table is null)
-                throw TableFirst.ToException();
-            GrpcCall call = GrpcCall.Of(context);
-            ReplaceResponse replaced = await replacements.ReplaceAsync(
-                call, first, reply => responseStream.WriteAsync(reply, token), waiting => NextAsync(requestStream, time, waiting), token);
-            await call.EndAsync(error: null);
-            await responseStream.WriteAsync(replaced, context.CancellationToken);
+                throw MissingTableMessageError.ToException();
+            IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+            ReplaceResponse response = await replacements.ReplaceAsync(
+                call, first, reply => responseStream.WriteAsync(reply, token), readToken => ReadNextAsync(requestStream, time, readToken),
+                token);
+            await call.WriteAuditEntryAsync(error: null);
+            await responseStream.WriteAsync(response, context.CancellationToken);
         });
 
     public override Task<CatalogueCopy> CopyCatalogue(CopyCatalogueRequest request, ServerCallContext context) =>
-        copies.CopyCatalogueAsync(GrpcCall.Of(context));
+        copies.CopyCatalogueAsync(IncomingGrpcCall.Of(context));
 
     public override Task<RestoreAccessResponse> RestoreAccess(RestoreAccessRequest request, ServerCallContext context) =>
-        access.RestoreAsync(GrpcCall.Of(context), request.Access, request.DryRun);
+        access.RestoreAsync(IncomingGrpcCall.Of(context), request.Access, request.DryRun);
 
-    private async IAsyncEnumerable<FilePart> PartsAsync(
+    private async IAsyncEnumerable<FilePart> ReadPartsAsync(
         IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await requests.MovesOnAsync(time, token))
-            yield return requests.Current.Part ?? throw NoPart.ToException();
+        while (await requests.MoveNextOrTimeoutAsync(time, token))
+            yield return requests.Current.Part ?? throw MissingPartMessageError.ToException();
     }
 
-    private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token) =>
-        await requests.MovesOnAsync(time, token) ? requests.Current : throw EndedEarly.ToException();
+    private static async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token) =>
+        await requests.MoveNextOrTimeoutAsync(time, token) ? requests.Current : throw StreamEndedEarlyError.ToException();
 
     /// <summary>
     /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.
     /// </summary>
-    private sealed class RemoteFiles(
+    private sealed class ClientBackupFileReader(
         IAsyncStreamReader<RestoreRequest> requests, IServerStreamWriter<RestoreResponse> replies, TimeProvider time) : IDisposable
     {
-        private readonly SemaphoreSlim _turn = new(1);
-        private bool _isBroken;
+        private readonly SemaphoreSlim _streamLock = new(1);
+        private bool _isStreamBroken;
 
         public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
         {
-            await _turn.WaitAsync(token);
+            await _streamLock.WaitAsync(token);
             try
             {
-                if (_isBroken)
+                if (_isStreamBroken)
                     throw new IOException("the client took too long to send a part of a file");
                 // Mark the stream as broken until the answer arrives. If this read is cancelled, the flag stays set, so that the next read
                 // cannot mistake the late answer for its own.
-                _isBroken = true;
+                _isStreamBroken = true;
                 await replies.WriteAsync(
                     new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);
-                RestoreRequest answer = await NextAsync(requests, time, token);
-                _isBroken = false;
-                return answer.RequestCase == RestoreRequest.RequestOneofCase.Data ? answer.Data.Memory : throw NoData.ToException();
+                RestoreRequest message = await ReadNextAsync(requests, time, token);
+                _isStreamBroken = false;
+                return message.RequestCase == RestoreRequest.RequestOneofCase.Data
+                    ? message.Data.Memory
+                    : throw MissingDataMessageError.ToException();
             }
             finally
             {
-                _turn.Release();
+                _streamLock.Release();
             }
         }
 
-        public void Dispose() => _turn.Dispose();
+        public void Dispose() => _streamLock.Dispose();
     }
 }

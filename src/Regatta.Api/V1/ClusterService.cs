@@ -12,7 +12,7 @@ namespace Regatta.Api.V1;
 
 /// <summary>One configuration option of this node with its effective value as text, for the status reply. Secrets are masked.</summary>
 /// <param name="Type">The type of the value, such as "flag" or "number".</param>
-internal sealed record OptionValue(string Name, string Type, string Text);
+internal sealed record EffectiveNodeOption(string Name, string Type, string Text);
 
 /// <summary>The sources of the metrics and the log in a status reply.</summary>
 /// <param name="ReadMetricsAsync">Returns null if the exporter fails.</param>
@@ -20,21 +20,21 @@ internal sealed record NodeDiagnostics(Func<Task<string?>> ReadMetricsAsync, Fun
 
 /// <summary>Implements the gRPC service regatta.v1.Cluster: the member list of the site, and the status of this node.</summary>
 internal sealed class ClusterService(
-    SiteNodes nodes, NodeStatus status, Authorizer access, ServerOptions options, Func<IEnumerable<OptionValue>> config,
-    NodeDiagnostics diagnostics)
+    NodeAdminClient nodes, NodeStatusHandler status, Authorizer access, ServerOptions options,
+    Func<IEnumerable<EffectiveNodeOption>> config, NodeDiagnostics diagnostics)
     : Cluster.ClusterBase
 {
     public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context)
     {
-        access.AuthorizeListing(GrpcCall.Of(context));
+        access.AuthorizeListing(IncomingGrpcCall.Of(context));
         return new() { Cluster = options.ClusterName, Members = { await nodes.DescribeAllAsync(context.CancellationToken) } };
     }
 
     public override async Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
     {
-        StatusResponse reply = status.Describe(GrpcCall.Of(context));
+        StatusResponse reply = status.Describe(IncomingGrpcCall.Of(context));
         if (request.Config)
-            reply.Config = new Struct { Fields = { config().ToDictionary(static option => option.Name, Typed) } };
+            reply.Config = new Struct { Fields = { config().ToDictionary(static option => option.Name, ToProtobufValue) } };
         if (request.Diagnostics)
         {
             reply.Metrics = await diagnostics.ReadMetricsAsync() ?? "";
@@ -44,7 +44,7 @@ internal sealed class ClusterService(
         return reply;
     }
 
-    private static Value Typed(OptionValue option) => option.Type switch
+    private static Value ToProtobufValue(EffectiveNodeOption option) => option.Type switch
     {
         "flag" => Value.ForBool(option.Text == "true"),
         "number" or "bytes" => Value.ForNumber(double.Parse(option.Text, CultureInfo.InvariantCulture)),

@@ -12,19 +12,25 @@ namespace Regatta.Api.V1;
 /// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, lists the changes of a
 /// key or a table, and purges history.
 /// </summary>
-internal sealed class HistoryService(TableHistory history, KeyReverts keys, PurgeAdmin purges) : History.HistoryBase
+internal sealed class HistoryService(TableHistory history, KeyReverts keys, HistoryPurgeAdmin purges) : History.HistoryBase
 {
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
-        IAsyncEnumerable<(ReplyHeader, PastDifference)> pages = request.HasKey
-            ? AsyncEnumerable.Repeat(await keys.CompareAsync(call, request.Table, request.Key.Memory, State(request), plannedAt: null), 1)
-            : history.CompareAsync(call, request.Table, State(request));
-        await foreach ((ReplyHeader header, PastDifference found) in pages)
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        IAsyncEnumerable<(ReplyHeader, TableDifference)> pages = request.HasKey
+            ? AsyncEnumerable.Repeat(
+                await keys.CompareAsync(call, request.Table, request.Key.Memory, ParsePastState(request), previewRevision: null), 1)
+            : history.CompareAsync(call, request.Table, ParsePastState(request));
+        await foreach ((ReplyHeader header, TableDifference difference) in pages)
         {
             CompareResponse page =
-                new() { Header = V1Replies.Header(header), Revision = (ulong)found.Then, Skipped = (ulong)found.Skipped };
-            page.Differences.AddRange(found.Keys.Select(Message));
+                new()
+                {
+                    Header = V1ResponseMapper.ToResponseHeader(header),
+                    Revision = (ulong)difference.EarlierRevision,
+                    Skipped = (ulong)difference.SkippedCount,
+                };
+            page.Differences.AddRange(difference.Keys.Select(ToMessage));
             await responseStream.WriteAsync(page, context.CancellationToken);
         }
     }
@@ -32,50 +38,51 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Purg
     public override async Task<RevertResponse> Revert(PastState request, ServerCallContext context)
     {
         long? plannedAt = request.HasPlannedAt ? (long)Math.Min(request.PlannedAt, long.MaxValue) : null;
-        (ReplyHeader header, PastDifference reverted) = await (request.HasKey
-            ? keys.RevertAsync(GrpcCall.Of(context), request.Table, request.Key.Memory, State(request), plannedAt)
-            : history.RevertAsync(GrpcCall.Of(context), request.Table, State(request), plannedAt));
+        (ReplyHeader header, TableDifference reverted) = await (request.HasKey
+            ? keys.RevertAsync(IncomingGrpcCall.Of(context), request.Table, request.Key.Memory, ParsePastState(request), plannedAt)
+            : history.RevertAsync(IncomingGrpcCall.Of(context), request.Table, ParsePastState(request), plannedAt));
         return new RevertResponse
         {
-            Header = V1Replies.Header(header),
-            Revision = (ulong)reverted.Then,
+            Header = V1ResponseMapper.ToResponseHeader(header),
+            Revision = (ulong)reverted.EarlierRevision,
             Changed = (ulong)reverted.Keys.Count,
-            Skipped = (ulong)reverted.Skipped,
-            Difference = request.HasKey && reverted.Keys is [var only] ? Message(only) : null,
+            Skipped = (ulong)reverted.SkippedCount,
+            Difference = request.HasKey && reverted.Keys is [var difference] ? ToMessage(difference) : null,
         };
     }
 
     public override async Task Key(
         KeyHistoryRequest request, IServerStreamWriter<KeyHistoryResponse> responseStream, ServerCallContext context)
     {
-        await foreach (var page in history.KeyAsync(GrpcCall.Of(context), request.Table, request.Key.Memory))
+        await foreach (var page in history.ReadKeyHistoryAsync(IncomingGrpcCall.Of(context), request.Table, request.Key.Memory))
         {
             KeyHistoryResponse reply = new();
-            reply.Changes.AddRange(page.Select(static one => new Protocol.V1Ext.KeyChange
+            reply.Changes.AddRange(page.Select(static entry => new Protocol.V1Ext.KeyChange
             {
-                Revision = (ulong)one.Change.Revision,
-                TimeMs = one.Change.Origin?.Time ?? one.Time?.ToUnixTimeMilliseconds() ?? 0,
-                Author = one.Change.Origin?.Author ?? "",
-                Message = one.Change.Origin?.Message ?? "",
-                Kv = V1Replies.Pair(one.Change.Record),
+                Revision = (ulong)entry.Change.Revision,
+                TimeMs = entry.Change.Origin?.Time ?? entry.Time?.ToUnixTimeMilliseconds() ?? 0,
+                Author = entry.Change.Origin?.Author ?? "",
+                Message = entry.Change.Origin?.Message ?? "",
+                Kv = V1ResponseMapper.ToKeyValue(entry.Change.Record),
             }));
             await responseStream.WriteAsync(reply, context.CancellationToken);
         }
     }
 
     public override Task<TableLogResponse> Log(TableLogRequest request, ServerCallContext context) =>
-        history.LogAsync(GrpcCall.Of(context), request);
+        history.ReadLogAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<PurgeResponse> Purge(PurgeRequest request, ServerCallContext context) =>
-        purges.PurgeAsync(GrpcCall.Of(context), request);
+        purges.PurgeAsync(IncomingGrpcCall.Of(context), request);
 
-    private static Difference Message(KeyDifference key) => new() { Now = V1Replies.Pair(key.Now), Then = V1Replies.Pair(key.Then) };
+    private static Difference ToMessage(KeyDifference key) =>
+        new() { Now = V1ResponseMapper.ToKeyValue(key.Current), Then = V1ResponseMapper.ToKeyValue(key.Earlier) };
 
-    private static EarlierState? State(PastState request) => request.StateCase switch
+    private static DiffTarget? ParsePastState(PastState request) => request.StateCase switch
     {
-        PastState.StateOneofCase.Revision => new EarlierState.AtRevision((long)Math.Min(request.Revision, long.MaxValue)),
-        PastState.StateOneofCase.TimeMs => new EarlierState.AtTime(request.TimeMs),
-        PastState.StateOneofCase.OtherTable => new EarlierState.OfTable(request.OtherTable),
+        PastState.StateOneofCase.Revision => new DiffTarget.AtRevision((long)Math.Min(request.Revision, long.MaxValue)),
+        PastState.StateOneofCase.TimeMs => new DiffTarget.AtTime(request.TimeMs),
+        PastState.StateOneofCase.OtherTable => new DiffTarget.OtherTable(request.OtherTable),
         _ => null,
     };
 }

@@ -11,14 +11,14 @@ namespace Regatta.Api.V1;
 /// Implements the gRPC service regatta.v1ext.Import, which loads data from another key-value store into a table and preserves the original
 /// revision numbers.
 /// </summary>
-internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams, TimeProvider time)
+internal sealed class ImportService(TableImports imports, ImportSnapshotLoader loads, StreamShutdownCanceller streams, TimeProvider time)
     : Import.ImportBase
 {
-    private static readonly ServerError Incomplete = ServerError.Invalid(
+    private static readonly ServerError IncompleteStreamError = ServerError.Invalid(
         "the import stream ended early; send a last message with more = false before you close the stream");
 
     public override Task<ImportStatus> Status(ImportStatusRequest request, ServerCallContext context) =>
-        imports.StatusAsync(GrpcCall.Of(context), request.Table);
+        imports.GetStatusAsync(IncomingGrpcCall.Of(context), request.Table);
 
     public override Task Load(
         IAsyncStreamReader<ImportLoadRequest> requestStream, IServerStreamWriter<ImportStatus> responseStream, ServerCallContext context) =>
@@ -30,10 +30,10 @@ internal sealed class ImportService(TableImports imports, ImportLoads loads, Ope
         ServeAsync(requestStream, responseStream, context, imports.ApplyAsync);
 
     public override Task<ImportStatus> Finish(ImportFinishRequest request, ServerCallContext context) =>
-        imports.FinishAsync(GrpcCall.Of(context), request);
+        imports.FinishAsync(IncomingGrpcCall.Of(context), request);
 
-    private async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
-        await requests.MovesOnAsync(time, token) ? requests.Current : throw Incomplete.ToException();
+    private async Task<T> ReadNextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
+        await requests.MoveNextOrTimeoutAsync(time, token) ? requests.Current : throw IncompleteStreamError.ToException();
 
     /// <summary>Runs the handler of a streaming import call, and sends its final status to the client.</summary>
     /// <param name="serve">The handler. It receives the first request, and a function that asks the client for the next one.</param>
@@ -42,15 +42,15 @@ internal sealed class ImportService(TableImports imports, ImportLoads loads, Ope
         Func<Call, T, Func<CancellationToken, Task<T>>, CancellationToken, Task<ImportStatus>> serve) =>
         streams.RunTransferAsync(context, async token =>
         {
-            GrpcCall call = GrpcCall.Of(context);
-            ImportStatus status = await serve(call, await NextAsync(requests, token), AskAsync, token);
-            await call.EndAsync(error: null);
+            IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+            ImportStatus status = await serve(call, await ReadNextAsync(requests, token), RequestNextAsync, token);
+            await call.WriteAuditEntryAsync(error: null);
             await replies.WriteAsync(status, context.CancellationToken);
 
-            async Task<T> AskAsync(CancellationToken asking)
+            async Task<T> RequestNextAsync(CancellationToken readToken)
             {
-                await replies.WriteAsync(new ImportStatus(), asking);
-                return await NextAsync(requests, asking);
+                await replies.WriteAsync(new ImportStatus(), readToken);
+                return await ReadNextAsync(requests, readToken);
             }
         });
 }

@@ -17,27 +17,28 @@ namespace Regatta.Api.V1;
 /// clients' calls.
 /// </summary>
 internal sealed class KvService(
-    WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, StalenessTrailers trailers, OpenStreams streams)
+    WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, StalenessTrailers trailers,
+    StreamShutdownCanceller streams)
         : KV.KVBase
 {
     public override async Task<RangeResponse> Range(RangeRequest request, ServerCallContext context)
     {
         ReadResult read = await reads.ExecuteAsync(
-            GrpcCall.Of(context), request.Table, V1Requests.Query(request), V1Requests.Recency(request));
+            IncomingGrpcCall.Of(context), request.Table, V1RequestMapper.ToQuery(request), V1RequestMapper.GetReadConsistency(request));
         // Report staleness only for reads of the latest revision. A read at an earlier revision misses newer writes, however fresh this
         // node is.
         if (request.Revision == 0)
             trailers.Add(context, read.Origin);
-        return V1Replies.Range(read.Page!, read.Header);
+        return V1ResponseMapper.ToRangeResponse(read.Page!, read.Header);
     }
 
     public override async Task IterateRange(
         RangeRequest request, IServerStreamWriter<RangeResponse> responseStream, ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
         bool isFirst = true;
         ReadOrigin origin = await reads.IterateAsync(
-            call, request.Table, V1Requests.Query(request), V1Requests.Recency(request), SendAsync);
+            call, request.Table, V1RequestMapper.ToQuery(request), V1RequestMapper.GetReadConsistency(request), SendAsync);
         if (request.Revision == 0)
             trailers.Add(context, origin);
 
@@ -45,45 +46,50 @@ internal sealed class KvService(
         {
             // Also send the session token in the headers, because a client that leaves the stream early gets no trailers.
             if (isFirst && call.Session is { } session)
-                await CallEnd.WriteHeadersAsync(context, [session.Entry]);
+                await CallEndDetector.WriteHeadersAsync(context, [session.Entry]);
             isFirst = false;
-            await responseStream.WriteAsync(V1Replies.Range(page.Page!, page.Header), cancellationToken);
+            await responseStream.WriteAsync(V1ResponseMapper.ToRangeResponse(page.Page!, page.Header), cancellationToken);
         }
     }
 
     public override async Task<PutResponse> Put(PutRequest request, ServerCallContext context)
     {
         TxnOp.Put put = new(request.Key.Memory, request.Value.Memory, request.PrevKv) { Lease = request.Lease };
-        WriteResult written = await (request switch
+        WriteResult result = await (request switch
         {
-            { TtlSeconds: 0 } => writes.ExecuteAsync(GrpcCall.Of(context), request.Table, Commands.Put(put)),
-            { Lease: 0 } => leases.PutWithTtlAsync(GrpcCall.Of(context), request.Table, put, LeaseService.Ttl(request.TtlSeconds)),
+            { TtlSeconds: 0 } => writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, Commands.Put(put)),
+            { Lease: 0 } =>
+                leases.PutWithTtlAsync(IncomingGrpcCall.Of(context), request.Table, put, LeaseService.ValidateTtl(request.TtlSeconds)),
             _ => throw ServerError.Invalid("set either lease or ttl_seconds, not both: a lease has its own TTL").ToException(),
         });
-        return new PutResponse { Header = V1Replies.Header(written.Header), PrevKv = V1Replies.Pair(Commands.Replaced(written.Result)) };
+        return new PutResponse
+        {
+            Header = V1ResponseMapper.ToResponseHeader(result.Header),
+            PrevKv = V1ResponseMapper.ToKeyValue(Commands.GetPreviousRecord(result.Result)),
+        };
     }
 
     public override async Task<DeleteRangeResponse> DeleteRange(DeleteRangeRequest request, ServerCallContext context)
     {
         DeleteRangeCommand delete = new(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv, request.Count);
-        WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), request.Table, delete);
-        return V1Replies.Delete((DeleteRangeResult)written.Result, written.Header);
+        WriteResult result = await writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, delete);
+        return V1ResponseMapper.ToDeleteResponse((DeleteRangeResult)result.Result, result.Header);
     }
 
     public override async Task<TxnResponse> Txn(TxnRequest request, ServerCallContext context)
     {
-        Validation.ThrowIfEmpty(request.Table);
-        Recency recency = V1Requests.Recency(request);
-        TxnCommand txn = V1Requests.Command(request);
+        RequestValidation.ThrowIfEmpty(request.Table);
+        FreshnessRequirement recency = V1RequestMapper.GetReadConsistency(request);
+        TxnCommand txn = V1RequestMapper.ToCommand(request);
         if (!txn.IsReadOnly)
         {
-            WriteResult written = await writes.ExecuteAsync(GrpcCall.Of(context), request.Table, txn);
-            return V1Replies.Txn((TxnResult)written.Result, written.Header);
+            WriteResult result = await writes.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, txn);
+            return V1ResponseMapper.ToTxnResponse((TxnResult)result.Result, result.Header);
         }
 
-        ReadResult read = await reads.ExecuteAsync(GrpcCall.Of(context), request.Table, new Query.Transaction(txn), recency);
+        ReadResult read = await reads.ExecuteAsync(IncomingGrpcCall.Of(context), request.Table, new Query.Transaction(txn), recency);
         trailers.Add(context, read.Origin);
-        return V1Replies.Txn(read.Txn!, read.Header);
+        return V1ResponseMapper.ToTxnResponse(read.Txn!, read.Header);
     }
 
     /// <summary>
@@ -91,7 +97,7 @@ internal sealed class KvService(
     /// </summary>
     public override Task Watch(
         IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context) =>
-        GrpcCall.Of(context) is { IsFromSite: false } call
-            ? streams.RunAsync(context, token => watches.RunAsync(call, new V1WatchClient(requestStream, responseStream), token))
+        IncomingGrpcCall.Of(context) is { IsFromSite: false } call
+            ? streams.RunAsync(context, token => watches.RunAsync(call, new V1WatchStreamAdapter(requestStream, responseStream), token))
             : base.Watch(requestStream, responseStream, context);
 }

@@ -10,37 +10,38 @@ using Regatta.Server.Sites.Feed;
 namespace Regatta.Api.V1;
 
 /// <summary>Implements the gRPC service maintenance.v1.Maintenance, which Go Regatta's backup and restore commands call.</summary>
-internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams, TimeProvider time)
+internal sealed class MaintenanceService(
+    ReplicationSource feeds, TableRestores restores, StreamShutdownCanceller streams, TimeProvider time)
     : Maintenance.MaintenanceBase
 {
-    private static readonly ServerError InfoFirst = ServerError.Invalid(
+    private static readonly ServerError InvalidMessageOrder = ServerError.Invalid(
         "the first message of a restore must set the field 'info', and each later message must set the field 'chunk'");
 
     public override Task Backup(BackupRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {
-        return streams.RunAsync(context, token => feeds.BackupAsync(GrpcCall.Of(context), request.Table, SendAsync, token));
+        return streams.RunAsync(context, token => feeds.SendBackupAsync(IncomingGrpcCall.Of(context), request.Table, SendAsync, token));
 
         Task SendAsync(ReadOnlyMemory<byte> chunk, CancellationToken token) =>
-            responseStream.WriteAsync(new SnapshotChunk { Data = WireBytes.Bytes(chunk), Len = (ulong)chunk.Length }, token);
+            responseStream.WriteAsync(new SnapshotChunk { Data = WireBytes.Wrap(chunk), Len = (ulong)chunk.Length }, token);
     }
 
     public override async Task<RestoreResponse> Restore(IAsyncStreamReader<RestoreMessage> requestStream, ServerCallContext context)
     {
         await streams.RunTransferAsync(context, async token =>
         {
-            if (!await requestStream.MovesOnAsync(time, token) || requestStream.Current.Info is not { } info)
-                throw InfoFirst.ToException();
+            if (!await requestStream.MoveNextOrTimeoutAsync(time, token) || requestStream.Current.Info is not { } info)
+                throw InvalidMessageOrder.ToException();
             try
             {
                 await restores.RestoreGoBackupAsync(
-                    GrpcCall.Of(context), info.Table.ToStringUtf8(), ChunksAsync(requestStream, token), token);
+                    IncomingGrpcCall.Of(context), info.Table.ToStringUtf8(), ReadChunksAsync(requestStream, token), token);
             }
-            catch (ServerException e) when (e.Error.General is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
+            catch (ServerException e) when (e.Error.GeneralKind is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
             {
                 // Read the rest of the stream before failing. If Go Regatta's restore command cannot finish sending, it prints "EOF"
                 // instead of our error.
-                while (await requestStream.MovesOnAsync(time, token))
+                while (await requestStream.MoveNextOrTimeoutAsync(time, token))
                 {
                     // Discard the remaining chunks.
                 }
@@ -56,10 +57,10 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
         "Reset is not supported: a follower site that falls behind catches up automatically. If a follower site's copy of a table "
             + "has diverged from the leader site's, see `regatta table adopt --help`");
 
-    private async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
+    private async IAsyncEnumerable<ReadOnlyMemory<byte>> ReadChunksAsync(
         IAsyncStreamReader<RestoreMessage> requests, [EnumeratorCancellation] CancellationToken token)
     {
-        while (await requests.MovesOnAsync(time, token))
-            yield return requests.Current.Chunk?.Data.Memory ?? throw InfoFirst.ToException();
+        while (await requests.MoveNextOrTimeoutAsync(time, token))
+            yield return requests.Current.Chunk?.Data.Memory ?? throw InvalidMessageOrder.ToException();
     }
 }

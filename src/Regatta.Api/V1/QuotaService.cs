@@ -5,14 +5,14 @@ using Regatta.Server.Kv.Quotas;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Implements the gRPC service regatta.v1ext.Quotas, which limits the size of tables and the write rate of clients.</summary>
 internal sealed class QuotaService(QuotaAdmin admin) : Quotas.QuotasBase
 {
     public override Task<QuotaChanged> SetSize(SizeQuota request, ServerCallContext context) =>
-        admin.SetAsync(GrpcCall.Of(context), request);
+        admin.SetAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<QuotaChanged> SetRate(WriteRate request, ServerCallContext context) =>
-        admin.SetAsync(GrpcCall.Of(context), request);
+        admin.SetAsync(IncomingGrpcCall.Of(context), request);
 
-    public override Task<QuotaList> List(ListQuotasRequest request, ServerCallContext context) => admin.ListAsync(GrpcCall.Of(context));
+    public override Task<QuotaList> List(ListQuotasRequest request, ServerCallContext context) =>
+        admin.ListAsync(IncomingGrpcCall.Of(context));
 }

@@ -6,46 +6,45 @@ using Regatta.Server.Releases;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Implements the gRPC service regatta.v1ext.Releases.</summary>
-internal sealed class ReleaseService(ReleaseOperations operations, ReleaseQueries queries, Acknowledgements acknowledgements)
+internal sealed class ReleaseService(ReleaseOperations operations, ReleaseQueries queries, ReleaseAckHandler acknowledgements)
     : Releases.ReleasesBase
 {
     public override Task<ReleaseStatus> Init(InitReleasesRequest request, ServerCallContext context) =>
-        operations.InitAsync(GrpcCall.Of(context), request);
+        operations.EnableStagingAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<RemoveReleasesResponse> Remove(RemoveReleasesRequest request, ServerCallContext context) =>
-        operations.RemoveAsync(GrpcCall.Of(context), request);
+        operations.DisableStagingAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseDiff> Diff(ReleaseDiffRequest request, ServerCallContext context) =>
-        queries.DiffAsync(GrpcCall.Of(context), request);
+        queries.DiffAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Start(StartReleaseRequest request, ServerCallContext context) =>
-        operations.StartAsync(GrpcCall.Of(context), request);
+        operations.StartAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Rollback(RollbackRequest request, ServerCallContext context) =>
-        operations.RollbackAsync(GrpcCall.Of(context), request);
+        operations.RollbackAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Approve(ReleaseStepRequest request, ServerCallContext context) =>
-        operations.ApproveAsync(GrpcCall.Of(context), request);
+        operations.ApproveAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Promote(ReleaseStepRequest request, ServerCallContext context) =>
-        operations.PromoteAsync(GrpcCall.Of(context), request);
+        operations.PromoteAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Pause(ReleaseStepRequest request, ServerCallContext context) =>
-        operations.PauseAsync(GrpcCall.Of(context), request);
+        operations.PauseAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Resume(ReleaseStepRequest request, ServerCallContext context) =>
-        operations.ResumeAsync(GrpcCall.Of(context), request);
+        operations.ResumeAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Abort(ReleaseStepRequest request, ServerCallContext context) =>
-        operations.AbortAsync(GrpcCall.Of(context), request);
+        operations.AbortAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Hotfix(HotfixRequest request, ServerCallContext context) =>
-        operations.HotfixAsync(GrpcCall.Of(context), request);
+        operations.HotfixAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<ReleaseStatus> Status(ReleaseStatusRequest request, ServerCallContext context) =>
-        queries.StatusAsync(GrpcCall.Of(context), request.Table);
+        queries.GetStatusAsync(IncomingGrpcCall.Of(context), request.Table);
 
     public override Task<AcknowledgeResponse> Acknowledge(AcknowledgeRequest request, ServerCallContext context) =>
-        acknowledgements.AddAsync(GrpcCall.Of(context), request);
+        acknowledgements.AcknowledgeAsync(IncomingGrpcCall.Of(context), request);
 }

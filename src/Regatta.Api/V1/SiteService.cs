@@ -22,101 +22,112 @@ namespace Regatta.Api.V1;
 /// promotion to leader site and diagnostics.
 /// </summary>
 internal sealed class SiteService(
-    TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status,
-    RevisionSites revisions, RecentMetrics metrics, Timeline timeline, WitnessAdmin witnesses, Authorizer access,
-    SiteLeadership leadership)
+    TableMaintenance maintenance, SitePromoter promotion, MembershipAdmin changes, SiteHealthQueries reports, HealthCheck health,
+    NodeStatusHandler status, RevisionPropagationCheck revisions, RecentMetrics metrics, ClusterEventTimeline timeline,
+    WitnessAdmin witnesses, Authorizer access, SiteLeadership leadership)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
     {
-        Header = V1Replies.Header(await maintenance.MoveLeaderAsync(CallToThisSite(context), request.Table, request.NodeId)),
+        Header =
+            V1ResponseMapper.ToResponseHeader(await maintenance.MoveLeaderAsync(CheckExpectedSite(context), request.Table, request.NodeId)),
         Leader = request.NodeId,
     };
 
     public override async Task<TableHashResponse> TableHash(TableHashRequest request, ServerCallContext context)
     {
-        (ReplyHeader header, NodeHashes[] nodes) = await maintenance.HashAsync(GrpcCall.Of(context), request.Table, request.Revision);
-        return new TableHashResponse { Header = V1Replies.Header(header), Nodes = { nodes.Select(static node => node.ToMessage()) } };
+        (ReplyHeader header, ReplicaHashes[] nodes) =
+            await maintenance.HashAsync(IncomingGrpcCall.Of(context), request.Table, request.Revision);
+        return new TableHashResponse
+        {
+            Header = V1ResponseMapper.ToResponseHeader(header),
+            Nodes = { nodes.Select(static node => node.ToMessage()) },
+        };
     }
 
     public override Task<FollowingResponse> Following(FollowingRequest request, ServerCallContext context) =>
-        maintenance.FollowingAsync(CallToThisSite(context));
+        maintenance.GetReplicationStatusAsync(CheckExpectedSite(context));
 
     public override async Task<AdoptResponse> Adopt(AdoptRequest request, ServerCallContext context) =>
-        new() { Header = V1Replies.Header(await maintenance.AdoptAsync(CallToThisSite(context), request.Table, request.Wait)) };
+        new()
+        {
+            Header = V1ResponseMapper.ToResponseHeader(
+            await maintenance.AdoptLeaderCopyAsync(CheckExpectedSite(context), request.Table, request.Wait))
+        };
 
     public override Task<PromoteResponse> Promote(PromoteRequest request, ServerCallContext context) =>
-        promotion.PromoteAsync(CallToThisSite(context), request);
+        promotion.PromoteAsync(CheckExpectedSite(context), request);
 
     public override Task<PromotionPlan> PlanPromotion(PlanPromotionRequest request, ServerCallContext context) =>
-        promotion.PlanAsync(CallToThisSite(context), request);
+        promotion.PlanAsync(CheckExpectedSite(context), request);
 
     public override Task<WitnessesResponse> Witnesses(WitnessesRequest request, ServerCallContext context) =>
-        witnesses.RunAsync(GrpcCall.Of(context), request);
+        witnesses.RunAsync(IncomingGrpcCall.Of(context), request);
 
     public override async Task<ChangeNodeResponse> ChangeNode(ChangeNodeRequest request, ServerCallContext context)
     {
-        await changes.ChangeAsync(CallToThisSite(context), request);
+        await changes.ChangeAsync(CheckExpectedSite(context), request);
         return new ChangeNodeResponse { Nodes = { changes.List() } };
     }
 
     public override Task<NodesResponse> Nodes(NodesRequest request, ServerCallContext context)
     {
-        access.AuthorizeListing(CallToThisSite(context));
+        access.AuthorizeListing(CheckExpectedSite(context));
         return Task.FromResult(new NodesResponse { Nodes = { changes.List() } });
     }
 
     public override Task<SitesResponse> Sites(SitesRequest request, ServerCallContext context)
     {
-        access.AuthorizeListing(GrpcCall.Of(context));
-        return reports.AllAsync(context.CancellationToken);
+        access.AuthorizeListing(IncomingGrpcCall.Of(context));
+        return reports.ListAsync(context.CancellationToken);
     }
 
     public override Task<HealthResponse> Health(HealthRequest request, ServerCallContext context) =>
-        health.RunAsync(GrpcCall.Of(context), request.Sites);
+        health.RunAsync(IncomingGrpcCall.Of(context), request.Sites);
 
     public override Task<HotKeysResponse> HotKeys(HotKeysRequest request, ServerCallContext context) =>
-        status.HotKeysAsync(GrpcCall.Of(context));
+        status.GetHotKeysAsync(IncomingGrpcCall.Of(context));
 
     public override Task<RevisionSitesResponse> RevisionSites(RevisionSitesRequest request, ServerCallContext context) =>
-        revisions.FindAsync(GrpcCall.Of(context), request);
+        revisions.WaitForSitesAsync(IncomingGrpcCall.Of(context), request);
 
     public override Task<RecentMetricsResponse> RecentMetrics(RecentMetricsRequest request, ServerCallContext context)
     {
-        access.AuthorizeListing(GrpcCall.Of(context));
+        access.AuthorizeListing(IncomingGrpcCall.Of(context));
         return Task.FromResult(metrics.Read());
     }
 
     public override Task<TimelineResponse> Timeline(TimelineRequest request, ServerCallContext context) =>
-        timeline.ReadAsync(GrpcCall.Of(context));
+        timeline.ReadAsync(IncomingGrpcCall.Of(context));
 
     public override async Task Surplus(
         SurplusRequest request, IServerStreamWriter<SurplusResponse> responseStream, ServerCallContext context)
     {
-        await foreach (var (table, writes, isIncomplete) in maintenance.SurplusAsync(GrpcCall.Of(context), request.Table))
+        await foreach (var (table, writes, isIncomplete) in
+            maintenance.ReadDiscardedWritesAsync(IncomingGrpcCall.Of(context), request.Table))
         {
             SurplusResponse page = new() { IncompleteTable = isIncomplete ? table : "" };
-            page.Writes.AddRange(writes.Select(write => Write(table, write)));
+            page.Writes.AddRange(writes.Select(write => ToMessage(table, write)));
             await responseStream.WriteAsync(page, context.CancellationToken);
         }
     }
 
     /// <summary>For the calls that change this site, and those that plan such a change.</summary>
     /// <exception cref="ServerException">The caller expects another site.</exception>
-    private GrpcCall CallToThisSite(ServerCallContext context)
+    private IncomingGrpcCall CheckExpectedSite(ServerCallContext context)
     {
-        GrpcCall call = GrpcCall.Of(context);
-        return call.ExpectedSite is not { } expected || expected == CommandMessages.Id(leadership.Site).ToBase64()
+        IncomingGrpcCall call = IncomingGrpcCall.Of(context);
+        return call.ExpectedSite is not { } expected || expected == CommandMessages.Id(leadership.SiteId).ToBase64()
             ? call
             : throw ServerError.Precondition("the call is meant for another site; use an address that leads to only one site")
                 .ToException();
     }
 
-    private static SurplusWrite Write(string table, WatchEvent write)
+    private static SurplusWrite ToMessage(string table, WatchEvent write)
     {
-        SurplusWrite message = new() { Table = table, Revision = (ulong)write.Revision, Key = WireBytes.Bytes(write.Key) };
+        SurplusWrite message = new() { Table = table, Revision = (ulong)write.Revision, Key = WireBytes.Wrap(write.Key) };
         if (!write.IsDelete)
-            message.Value = WireBytes.Bytes(write.Value);
+            message.Value = WireBytes.Wrap(write.Value);
         return message;
     }
 }

@@ -6,15 +6,14 @@ using Regatta.Server.Operations.Admin;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Implements the gRPC service regatta.v1.Tables, which creates, deletes and lists tables.</summary>
 internal sealed class TablesService(TableAdmin tables) : Protocol.V1.Tables.TablesBase
 {
     public override async Task<CreateTableResponse> Create(CreateTableRequest request, ServerCallContext context) =>
-        new() { Id = Text(await tables.CreateAsync(GrpcCall.Of(context), request.Name)) };
+        new() { Id = FormatId(await tables.CreateAsync(IncomingGrpcCall.Of(context), request.Name)) };
 
     public override async Task<DeleteTableResponse> Delete(DeleteTableRequest request, ServerCallContext context)
     {
-        await tables.DeleteAsync(GrpcCall.Of(context), request.Name);
+        await tables.DeleteAsync(IncomingGrpcCall.Of(context), request.Name);
         return new DeleteTableResponse();
     }
 
@@ -22,10 +21,10 @@ internal sealed class TablesService(TableAdmin tables) : Protocol.V1.Tables.Tabl
     {
         Tables =
         {
-            (await tables.ListAsync(GrpcCall.Of(context)))
-                .Select(static table => new TableInfo { Name = table.Name, Id = Text(table.GroupId) }),
+            (await tables.ListAsync(IncomingGrpcCall.Of(context)))
+                .Select(static table => new TableInfo { Name = table.Name, Id = FormatId(table.GroupId) }),
         },
     };
 
-    private static string Text(long groupId) => groupId.ToString(CultureInfo.InvariantCulture);
+    private static string FormatId(long groupId) => groupId.ToString(CultureInfo.InvariantCulture);
 }

@@ -19,8 +19,10 @@ internal sealed class V1Services(
     HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
     ReleaseService releases, QuotaService quotas, ServerOptions options)
 {
-    /// <summary>Registers the services on a port. Keep this list in sync with <c>Descriptors</c>, which gRPC reflection reports.</summary>
-    public void AddTo(IServicePort port)
+    /// <summary>
+    /// Registers the services on a port. Keep this list in sync with <c>GetServiceDescriptors</c>, which gRPC reflection reports.
+    /// </summary>
+    public void AddTo(IGrpcServiceRegistry port)
     {
         port.Add(binder => KV.BindService(binder, kv));
         port.Add(binder => Cluster.BindService(binder, cluster));
@@ -38,11 +40,11 @@ internal sealed class V1Services(
             port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
 
         // Serve both versions of gRPC reflection, because some tools use v1 and others use v1alpha.
-        port.Add(binder => Reflection.BindService(binder, new LazyReflection(Descriptors)));
-        port.Add(binder => ReflectionAlpha.BindService(binder, new LazyAlphaReflection(Descriptors)));
+        port.Add(binder => Reflection.BindService(binder, new LazyGrpcReflectionService(GetServiceDescriptors)));
+        port.Add(binder => ReflectionAlpha.BindService(binder, new LazyGrpcAlphaReflectionService(GetServiceDescriptors)));
     }
 
-    private ServiceDescriptor[] Descriptors() =>
+    private ServiceDescriptor[] GetServiceDescriptors() =>
     [
         KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
         Import.Descriptor, Releases.Descriptor, Quotas.Descriptor, Maintenance.Descriptor, Health.Descriptor,

@@ -17,7 +17,7 @@ internal static class RegattaEndpoints
 
     public const string Rest = "rest";
 
-    public static IReadOnlyDictionary<string, int> InContainer { get; } =
+    public static IReadOnlyDictionary<string, int> ContainerPorts { get; } =
         new Dictionary<string, int> { [Api] = 8443, [Replication] = 8444, [Rest] = 8446 };
 }
 

@@ -6,23 +6,22 @@ using Regatta.Server.Operations.Recovery;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta backup</c>: creates, lists, verifies, restores and prunes backups.</summary>
 internal static class BackupCommands
 {
-    private static readonly TimeSpan StaleAfter = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan MaxStaleness = TimeSpan.FromMinutes(1);
 
-    private static readonly string[] Columns = ["backup", "table", "revision", "bytes", "staleness_ms", "complete", "data_time"];
+    private static readonly string[] OutputColumns = ["backup", "table", "revision", "bytes", "staleness_ms", "complete", "data_time"];
 
-    public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("backup",
+    public static Command Create(CommonCliOptions common) =>
+        common.WithClientOptions(new Command("backup",
             "Back up and restore the tables of a running site. Each table is captured at a single revision.")
         {
-            MakeCreate(common), MakeList(common), MakeVerify(common), BackupRestoreCommand.Create(common), MakePrune(common),
+            BuildCreate(common), BuildList(common), BuildVerify(common), BackupRestoreCommand.Create(common), BuildPrune(common),
         });
 
-    private static Command MakeCreate(CommonOptions common)
+    private static Command BuildCreate(CommonCliOptions common)
     {
-        BackupPlace place = new();
+        BackupLocationOptions location = new();
         ValueOption<string> tables = new(
             "--tables", "TABLE,...", "Comma-separated list of tables to back up. Defaults to all tables and the access rules.",
             defaultValue: "");
@@ -34,86 +33,89 @@ internal static class BackupCommands
             {
                 tables, directory,
             };
-        place.AddTo(command);
-        return common.Runs(command, async (run, token) =>
+        location.AddTo(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            using IBackupStorage storage = place.Open(run);
-            using StoppedNode? node = run.Get(directory) is { } path ? await StoppedNode.OpenAsync(path, run.Context.Clock, token) : null;
-            ITableSource source = node?.OpenTables() ?? new SiteBackupSource(run.Client);
-            CreatedBackup created = await BackupProgressDisplay.ShowAsync(
-                run.Context, progress => new BackupSet(storage, run.Context.Clock)
+            using IBackupStorage storage = location.OpenStorage(run);
+            using StoppedNodeDirectory? node = run.Get(directory) is { } path
+                ? await StoppedNodeDirectory.OpenAsync(path, run.Context.Clock, token)
+                : null;
+            IBackupSource source = node?.OpenTables() ?? new SiteBackupSource(run.Client);
+            CreatedBackup result = await BackupProgressDisplay.ShowAsync(
+                run.Context, progress => new BackupRepository(storage, run.Context.Clock)
                     .CreateAsync(source, CommaList.Split(run.Get(tables)), progress, token));
-            await run.PrintFieldsAsync(("backup", created.Backup.Id), ("tables", created.Backup.Manifest.Tables.Length),
-                ("bytes", created.Backup.Manifest.Bytes), ("sent_bytes", created.Sent), ("complete", Complete(created.Backup)),
-                ("data_time", BackupPlace.DataTime(created.Backup)));
-            foreach (string file in created.Repaired)
+            await run.PrintFieldsAsync(("backup", result.Backup.Id), ("tables", result.Backup.Manifest.Tables.Length),
+                ("bytes", result.Backup.Manifest.Bytes), ("sent_bytes", result.UploadedBytes),
+                ("complete", FormatIsComplete(result.Backup)), ("data_time", BackupLocationOptions.FormatDataTime(result.Backup)));
+            foreach (string file in result.RepairedFiles)
                 run.Warn($"{file} was damaged or unreadable, and was copied again", "check the storage, and verify older backups");
-            if (node is null && created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
+            if (node is null && result.Backup.Manifest.Created - result.Backup.Manifest.AsOf > MaxStaleness)
                 run.Warn(
                     "the site is lagging or disconnected, so this backup may be missing recent "
                         + "writes", "see data_time, and `regatta status`");
         });
     }
 
-    private static Command MakeList(CommonOptions common)
+    private static Command BuildList(CommonCliOptions common)
     {
-        BackupPlace place = new();
+        BackupLocationOptions location = new();
         Command command = new("list",
             "List all backups and their tables in order of creation. A backup contains every write made before its data time. A complete "
                 + "backup includes all tables and the access rules.");
-        place.AddTo(command);
-        return common.Runs(command, async (run, token) =>
+        location.AddTo(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            using IBackupStorage storage = place.Open(run);
-            BackupList found = await new BackupSet(storage, run.Context.Clock).ListAsync(token);
-            await run.PrintRowsAsync(Columns, found.All.SelectMany(static one => one.Manifest.Tables, static object?[] (backup, table) =>
-            [
-                backup.Id, table.Name, table.Revision, table.Bytes,
-                table.StalenessMs == BackedUpTable.UnknownStaleness ? null : table.StalenessMs, Complete(backup),
-                BackupPlace.DataTime(backup),
-            ]));
-            foreach (StoredBackup empty in found.All.Where(static one => one.Manifest.Tables is []))
-                run.Warn($"backup {empty.Id} has no rows above, because the site had no tables when it was made");
-            return found.Unreadable.Count == 0
+            using IBackupStorage storage = location.OpenStorage(run);
+            BackupList backups = await new BackupRepository(storage, run.Context.Clock).ListAsync(token);
+            await run.PrintRowsAsync(
+                OutputColumns, backups.Readable.SelectMany(static backup => backup.Manifest.Tables, static object?[] (backup, table) =>
+                [
+                    backup.Id, table.Name, table.Revision, table.Bytes,
+                    table.StalenessMs == BackedUpTable.UnknownStaleness ? null : table.StalenessMs, FormatIsComplete(backup),
+                    BackupLocationOptions.FormatDataTime(backup),
+                ]));
+            foreach (StoredBackup emptyBackup in backups.Readable.Where(static backup => backup.Manifest.Tables is []))
+                run.Warn($"backup {emptyBackup.Id} has no rows above, because the site had no tables when it was made");
+            return backups.Unreadable.Count == 0
                 ? ExitCode.Ok
                 : throw new CommandException(
-                    ExitCode.Failed, string.Join("; ", found.Unreadable.Select(static backup => backup.Problem)),
+                    ExitCode.Failed, string.Join("; ", backups.Unreadable.Select(static backup => backup.Problem)),
                     "these backups cannot be restored with this build and key; delete them only if they are damaged");
         });
     }
 
-    private static Command MakeVerify(CommonOptions common)
+    private static Command BuildVerify(CommonCliOptions common)
     {
-        BackupPlace place = new();
-        Option<string> id = BackupPlace.MakeId();
+        BackupLocationOptions location = new();
+        Option<string> id = BackupLocationOptions.CreateBackupIdOption();
         Command command = new("verify", "Check every file and block in a backup against its checksum.") { id };
-        place.AddTo(command);
-        return common.Runs(command, async (run, token) =>
+        location.AddTo(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            using IBackupStorage storage = place.Open(run);
-            BackupSet backups = new(storage, run.Context.Clock);
+            using IBackupStorage storage = location.OpenStorage(run);
+            BackupRepository backups = new(storage, run.Context.Clock);
             StoredBackup backup = run.Get(id).Length > 0
                 ? await backups.FindAsync(run.Get(id), token)
-                : Newest(await backups.ListAsync(token)) ?? throw new CommandException(
+                : FindNewest(await backups.ListAsync(token)) ?? throw new CommandException(
                     ExitCode.Failed, "there are no backups to verify in this location", "check the location");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)
                 throw new CommandException(ExitCode.Failed, $"backup {backup.Id} failed verification: {string.Join("; ", problems)}",
                     "make a new backup, or choose an older one with --backup");
-            if (BackupPlace.Incompleteness(backup) is { } incomplete)
-                run.Warn(incomplete, "run `regatta backup list` to see what each backup contains");
+            if (BackupLocationOptions.DescribeMissingTables(backup) is { } warning)
+                run.Warn(warning, "run `regatta backup list` to see what each backup contains");
             await run.PrintFieldsAsync(("intact", backup.Id), ("bytes", backup.Manifest.Bytes));
         });
     }
 
     /// <summary>Returns the newest backup that covers all tables. If there is none, returns the newest backup of any kind.</summary>
-    private static StoredBackup? Newest(BackupList backups) => backups.Certain(
+    private static StoredBackup? FindNewest(BackupList backups) => backups.EnsureNoNewerUnreadable(
         backups.NewestFirst(static backup => backup.IsComplete).Concat(backups.NewestFirst(static _ => true)).FirstOrDefault());
 
-    private static Command MakePrune(CommonOptions common)
+    private static Command BuildPrune(CommonCliOptions common)
     {
-        BackupPlace place = new();
+        BackupLocationOptions location = new();
         ValueOption<int> keep = new("--keep", "COUNT", "Number of complete backups, and of copies of each table, to keep.")
         {
             Required = true,
@@ -127,16 +129,17 @@ internal static class BackupCommands
             "Delete the backups with the oldest data, along with any files that no other backup uses. Always keeps the most recently "
                 + "created backup, the latest access rules and the latest copy of each existing table. Files less than a day old are left "
                 + "for a later run.") { keep };
-        place.AddTo(command);
-        return common.Runs(command, async (run, token) =>
+        location.AddTo(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            using IBackupStorage storage = place.Open(run);
-            DeletedBackups deleted = await new BackupSet(storage, run.Context.Clock).DeleteAsync(run.Get(keep), onlyOfNodes: false, token);
-            await run.PrintFieldsAsync(("deleted", deleted.Backups), ("bytes", deleted.Bytes));
-            foreach (string problem in deleted.Problems)
+            using IBackupStorage storage = location.OpenStorage(run);
+            BackupPruneResult result =
+                await new BackupRepository(storage, run.Context.Clock).PruneAsync(run.Get(keep), scheduledOnly: false, token);
+            await run.PrintFieldsAsync(("deleted", result.DeletedCount), ("bytes", result.FreedBytes));
+            foreach (string problem in result.Problems)
                 run.Warn(problem, "make a new backup");
         });
     }
 
-    private static string Complete(StoredBackup backup) => backup.Manifest.IsComplete ? "yes" : "no";
+    private static string FormatIsComplete(StoredBackup backup) => backup.Manifest.IsComplete ? "yes" : "no";
 }

@@ -8,17 +8,16 @@ using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta certs create</c>: generates the files of a CA and of TLS certificates for nodes and clients.</summary>
 internal static class CertsCommand
 {
-    private const string Authority = "ca";
-    private const string JoinAuthority = "join-ca";
+    private const string CaName = "ca";
+    private const string JoinCaName = "join-ca";
 
-    private static readonly TimeSpan AuthorityLifetime = TimeSpan.FromDays(3650);
+    private static readonly TimeSpan CaLifetime = TimeSpan.FromDays(3650);
 
-    public static Command Create(CommandContext context) => new("certs", "Create TLS certificates.") { MakeCreate(context) };
+    public static Command Create(CommandContext context) => new("certs", "Create TLS certificates.") { BuildCreate(context) };
 
-    private static Command MakeCreate(CommandContext context)
+    private static Command BuildCreate(CommandContext context)
     {
         ValueOption<string> directory = new(
             "--dir", "DIR",
@@ -45,29 +44,29 @@ internal static class CertsCommand
         command.SetAction(async (parsed, token) =>
         {
             if (parsed.GetValue(days) is not (>= 1 and <= 3650))
-                throw CommandException.Usage($"--days must be from 1 to 3650, not {parsed.GetValue(days)}");
+                throw CommandException.UsageError($"--days must be from 1 to 3650, not {parsed.GetValue(days)}");
             string root = Path.GetFullPath(parsed.GetValue(directory)!);
-            List<(string Name, string[] Hosts)> wanted =
+            List<(string Name, string[] Hosts)> subjects =
             [
                 .. CommaList.Split(parsed.GetValue(nodes)!).Select(static node => node.Split('+'))
-                    .Select(static names => (names[0], HostsOf(names))),
+                    .Select(static names => (names[0], WithLoopbackHosts(names))),
                 .. CommaList.Split(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
             ];
-            if (wanted.Count == 0 && !parsed.GetValue(join))
-                throw CommandException.Usage(
+            if (subjects.Count == 0 && !parsed.GetValue(join))
+                throw CommandException.UsageError(
                     "no certificates were requested", "specify hosts with --nodes, clients with --clients, or both");
-            Refuse(wanted, root);
-            OutputSink output = new(context.Output);
+            ValidateSubjectNames(subjects, root);
+            BufferedOutput output = new(context.Output);
             Directory.CreateDirectory(root);
             if (parsed.GetValue(join))
-                OpenAuthority(root, JoinAuthority, "Regatta join CA", context.Clock.GetUtcNow(), output).Dispose();
-            foreach ((string name, string[] hosts) in wanted)
+                LoadOrCreateCa(root, JoinCaName, "Regatta join CA", context.Clock.GetUtcNow(), output).Dispose();
+            foreach ((string name, string[] hosts) in subjects)
             {
-                using CertificateAuthority authority = OpenAuthority(root, Authority, "Regatta CA", context.Clock.GetUtcNow(), output);
+                using CertificateAuthority authority = LoadOrCreateCa(root, CaName, "Regatta CA", context.Clock.GetUtcNow(), output);
                 (string certificate, string key) = authority.Issue(
                     name, hosts, context.Clock.GetUtcNow(), TimeSpan.FromDays(parsed.GetValue(days)),
                     group: hosts.Length > 0 ? parsed.GetValue(site)! : "");
-                Write(root, name, certificate, key, output);
+                WriteCertAndKey(root, name, certificate, key, output);
             }
 
             await output.FlushAsync(token);
@@ -78,44 +77,48 @@ internal static class CertsCommand
 
     // Adds localhost to a node certificate's hosts, so that commands on the node's machine can connect over loopback. Skips this for a node
     // with a loopback address, because nodes that share a machine could then impersonate each other.
-    public static string[] HostsOf(string[] names) => IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
-        ? names
-        : [.. names, "localhost", "127.0.0.1"];
+    public static string[] WithLoopbackHosts(string[] names) =>
+        IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
+            ? names
+            : [.. names, "localhost", "127.0.0.1"];
 
-    private static void Refuse(List<(string Name, string[] Hosts)> wanted, string root)
+    private static void ValidateSubjectNames(List<(string Name, string[] Hosts)> subjects, string root)
     {
-        foreach ((string name, string[] hosts) in wanted)
+        foreach ((string name, string[] hosts) in subjects)
         {
             // Allow wildcards: *.NAME matches all hosts directly below NAME, such as the pods of a Kubernetes service.
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
                 host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
-                throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "list the hosts in --nodes without ports");
-            if (name is Authority or JoinAuthority)
-                throw CommandException.Usage($"\"{name}\" is reserved for a certificate authority; choose another node or client name");
+                throw CommandException.UsageError(
+                    $"\"{host}\" is not a valid host name or address", "list the hosts in --nodes without ports");
+            if (name is CaName or JoinCaName)
+                throw CommandException.UsageError(
+                    $"\"{name}\" is reserved for a certificate authority; choose another node or client name");
             if (name is "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
-                throw CommandException.Usage(
+                throw CommandException.UsageError(
                     $"\"{name}\" is not a valid file name for a certificate; choose another node or client name");
-            if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
-                throw CommandException.Usage(
+            if (GetCertAndKeyPaths(root, name).FirstOrDefault(File.Exists) is { } existing)
+                throw CommandException.UsageError(
                     $"{existing} already exists, so no certificates were created", "remove the old files first, or use a different --dir");
         }
     }
 
-    private static string[] Files(string root, string name) => [Path.Combine(root, name + ".crt"), Path.Combine(root, name + ".key")];
+    private static string[] GetCertAndKeyPaths(string root, string name) =>
+        [Path.Combine(root, name + ".crt"), Path.Combine(root, name + ".key")];
 
-    private static CertificateAuthority OpenAuthority(string root, string file, string name, DateTimeOffset now, OutputSink output)
+    private static CertificateAuthority LoadOrCreateCa(string root, string file, string name, DateTimeOffset now, BufferedOutput output)
     {
-        string[] files = Files(root, file);
+        string[] files = GetCertAndKeyPaths(root, file);
         if (files.Any(File.Exists))
             return CertificateAuthority.Load(files[0], files[1]);
-        CertificateAuthority created = CertificateAuthority.Create(name, now, AuthorityLifetime);
-        Write(root, file, created.Certificate, created.Key, output);
-        return created;
+        CertificateAuthority authority = CertificateAuthority.Create(name, now, CaLifetime);
+        WriteCertAndKey(root, file, authority.Certificate, authority.Key, output);
+        return authority;
     }
 
-    private static void Write(string root, string name, string certificate, string key, OutputSink output)
+    private static void WriteCertAndKey(string root, string name, string certificate, string key, BufferedOutput output)
     {
-        string[] files = Files(root, name);
+        string[] files = GetCertAndKeyPaths(root, name);
         using (StreamWriter writer = new(FileModes.OpenPrivate(files[1], FileMode.CreateNew, FileShare.None)))
             writer.Write(key);
         File.WriteAllText(files[0], certificate);

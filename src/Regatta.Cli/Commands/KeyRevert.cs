@@ -12,7 +12,7 @@ namespace Regatta.Cli.Commands;
 /// </summary>
 internal static class KeyRevert
 {
-    public static async Task RunAsync(Invocation run, PastState past, CancellationToken token)
+    public static async Task RunAsync(CommandInvocation run, PastState past, CancellationToken token)
     {
         RevertResponse reply;
         try
@@ -24,11 +24,11 @@ internal static class KeyRevert
             throw new CommandException(ExitCode.NotFound, e.Message, "check the key and the table");
         }
 
-        if (reply.Difference is { } changed && run.Context.ErrorIsTerminal && !run.HasFormat)
+        if (reply.Difference is { } difference && run.Context.ErrorIsTerminal && !run.HasOutputFormat)
         {
-            await run.Context.Error.WriteAsync(DiffText.Of(
-                new KeyFolder(past.Table, ByteString.Empty), [new Change(past.Key, changed.Now?.Value, changed.Then?.Value)],
-                withValues: true, withColors: !run.Context.WithoutColors));
+            await run.Context.StandardError.WriteAsync(DiffText.Format(
+                new KeyFolder(past.Table, ByteString.Empty), [new KeyDiff(past.Key, difference.Now?.Value, difference.Then?.Value)],
+                withValues: true, withColors: !run.Context.IsColorDisabled));
         }
 
         await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("as_of_revision", reply.Revision));

@@ -9,26 +9,25 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta limit</c>: limits the size of a table, the write rate of a client, or which tables a site stores.</summary>
 internal static class LimitCommands
 {
-    private const string TableSize = "table-size";
-    private const string Rate = "write-rate";
-    private const string SiteTables = "site-tables";
-    private const string Unlimited = "unlimited";
+    private const string TableSizeKind = "table-size";
+    private const string WriteRateKind = "write-rate";
+    private const string SiteTablesKind = "site-tables";
+    private const string UnlimitedKeyword = "unlimited";
 
-    private static readonly string[] Kinds = [TableSize, Rate, SiteTables];
+    private static readonly string[] LimitKinds = [TableSizeKind, WriteRateKind, SiteTablesKind];
 
-    public static Command Create(CommonOptions common) => common.Connected(
+    public static Command Create(CommonCliOptions common) => common.WithClientOptions(
         new Command("limit", "Limit the size of a table, the write rate of a client, or the tables of a site.")
         {
-            MakeSet(common), MakeList(common),
+            BuildSet(common), BuildList(common),
         });
 
-    private static Command MakeSet(CommonOptions common)
+    private static Command BuildSet(CommonCliOptions common)
     {
         Positional<string> kind = new("LIMIT", "table-size, write-rate or site-tables.");
-        kind.AcceptOnlyFromAmong(Kinds);
+        kind.AcceptOnlyFromAmong(LimitKinds);
         Positional<string> subject = new("SUBJECT",
             "table-size: a table.\nwrite-rate: an identity, or '*' for each one without a rate of its own.\n"
                 + "site-tables: a site, a prefix followed by *, or '*'. The most specific match applies.");
@@ -39,18 +38,20 @@ internal static class LimitCommands
         Command command = new("set",
             "Set, replace or remove a limit. Writes that exceed a size or a rate are refused; deletes always work. Sites erase their "
                 + "copies of tables that they may not have, so site-tables asks for confirmation.") { kind, subject, value };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
             (string limit, string name, string text) = (run.Get(kind), run.Get(subject), run.Get(value));
-            if (limit == SiteTables)
+            if (limit == SiteTablesKind)
             {
-                await confirmation.ChangeSitesAsync(run, name, isDryRun => PlaceAsync(run, name, text, isDryRun, token), token);
+                await confirmation.ConfirmAndApplyAsync(run, name, isDryRun => SetPlacementAsync(run, name, text, isDryRun, token), token);
                 return;
             }
 
-            SizeQuota? size = limit == TableSize ? new() { Table = name, MaxBytes = text == Unlimited ? 0 : ParseSize(text) } : null;
-            WriteRate? rate = limit == Rate ? ParseRate(name, text) : null;
+            SizeQuota? size = limit == TableSizeKind
+                ? new() { Table = name, MaxBytes = text == UnlimitedKeyword ? 0 : ParseSize(text) }
+                : null;
+            WriteRate? rate = limit == WriteRateKind ? ParseRate(name, text) : null;
             if (confirmation.IsDryRun(run))
             {
                 await confirmation.ConfirmAsync(run, [$"set {limit} of {name} to {text}"], name, token);
@@ -65,8 +66,9 @@ internal static class LimitCommands
         });
     }
 
-    private static Task<SiteChange> PlaceAsync(Invocation run, string sites, string tables, bool isDryRun, CancellationToken token) =>
-        tables == Unlimited
+    private static Task<SiteChange> SetPlacementAsync(
+        CommandInvocation run, string sites, string tables, bool isDryRun, CancellationToken token) =>
+        tables == UnlimitedKeyword
             ? run.Client.Access.UnsetPlacementAsync(new() { Sites = sites, DryRun = isDryRun }, token)
             : run.Client.Access.SetPlacementAsync(
                 new() { Placement = new() { Sites = sites, Tables = { CommaList.Split(tables) } }, DryRun = isDryRun }, token);
@@ -74,13 +76,13 @@ internal static class LimitCommands
     // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.
     private static long ParseSize(string text) => ByteSize.TryParse(text, out long size, out _) && size > 0
         ? size
-        : throw CommandException.Usage($"\"{text}\" is not a valid size",
-            $"use a whole number above 0 with a unit, such as 500MiB; for no limit, use \"{Unlimited}\"");
+        : throw CommandException.UsageError($"\"{text}\" is not a valid size",
+            $"use a whole number above 0 with a unit, such as 500MiB; for no limit, use \"{UnlimitedKeyword}\"");
 
-    private static WriteRate ParseRate(string who, string text)
+    private static WriteRate ParseRate(string identity, string text)
     {
-        WriteRate rate = new() { Who = who };
-        foreach (string part in text == Unlimited ? [] : text.Split(','))
+        WriteRate rate = new() { Who = identity };
+        foreach (string part in text == UnlimitedKeyword ? [] : text.Split(','))
         {
             if (part is [.., 'B' or 'b', '/', 's'] && rate.BytesPerSecond == 0)
                 rate.BytesPerSecond = ParseSize(part[..^2]);
@@ -88,31 +90,32 @@ internal static class LimitCommands
                 && long.TryParse(number, NumberStyles.None, CultureInfo.InvariantCulture, out long writes) && writes > 0)
                 rate.WritesPerSecond = writes;
             else
-                throw CommandException.Usage(
+                throw CommandException.UsageError(
                     $"\"{text}\" is not a valid write rate",
                     "specify writes per second (100/s), bytes per second (1MiB/s) or both (100/s,1MiB/s), in whole numbers above 0; "
-                    + $"for no limit, use \"{Unlimited}\"");
+                    + $"for no limit, use \"{UnlimitedKeyword}\"");
         }
         return rate;
     }
 
-    private static Command MakeList(CommonOptions common)
+    private static Command BuildList(CommonCliOptions common)
     {
         Positional<string?> kind = new("LIMIT", "List only table-size, write-rate or site-tables.") { Arity = ArgumentArity.ZeroOrOne };
-        kind.AcceptOnlyFromAmong(Kinds);
+        kind.AcceptOnlyFromAmong(LimitKinds);
         Command command = new("list", "List limits. Sizes are in bytes. The leader site also shows how much each table uses.") { kind };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
             List<object?[]> rows = [];
-            foreach (string limit in run.Get(kind) is { } only ? [only] : Kinds)
+            foreach (string limit in run.Get(kind) is { } selectedKind ? [selectedKind] : LimitKinds)
             {
                 try
                 {
-                    rows.AddRange(await RowsAsync(run.Client, limit, token));
+                    rows.AddRange(await GetRowsAsync(run.Client, limit, token));
                 }
-                catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied && limit == SiteTables && run.Get(kind) is null)
+                catch (RegattaException e)
+                    when (e.Status == StatusCode.PermissionDenied && limit == SiteTablesKind && run.Get(kind) is null)
                 {
-                    run.Warn($"the limit {SiteTables} is not listed: {e.Message}");
+                    run.Warn($"the limit {SiteTablesKind} is not listed: {e.Message}");
                 }
             }
             await run.PrintRowsAsync(["limit", "subject", "value", "used"], rows);
@@ -120,16 +123,19 @@ internal static class LimitCommands
     }
 
     /// <summary>Lists the limits of one kind, with values in the format that <c>limit set</c> accepts.</summary>
-    private static async Task<IEnumerable<object?[]>> RowsAsync(RegattaClient client, string limit, CancellationToken token) => limit switch
-    {
-        TableSize => (await client.Quotas.ListAsync(token)).Sizes.Select(
-            object?[] (one) => [limit, one.Table, $"{one.MaxBytes}", one.HasUsedBytes ? one.UsedBytes : null]),
-        Rate => (await client.Quotas.ListAsync(token)).Rates.Select(object?[] (one) => [limit, one.Who, Text(one), null]),
-        _ => (await client.Access.ListPlacementsAsync(token)).Placements.Select(
-            object?[] (one) => [limit, one.Sites, one.Tables.Count > 0 ? string.Join(',', one.Tables) : "(forgotten)", null]),
-    };
+    private static async Task<IEnumerable<object?[]>> GetRowsAsync(
+        RegattaClient client, string limit, CancellationToken token) => limit switch
+        {
+            TableSizeKind => (await client.Quotas.ListAsync(token)).Sizes.Select(
+                object?[] (quota) => [limit, quota.Table, $"{quota.MaxBytes}", quota.HasUsedBytes ? quota.UsedBytes : null]),
+            WriteRateKind =>
+                (await client.Quotas.ListAsync(token)).Rates.Select(object?[] (rate) => [limit, rate.Who, FormatRate(rate), null]),
+            _ => (await client.Access.ListPlacementsAsync(token)).Placements.Select(
+                object?[] (placement) =>
+                    [limit, placement.Sites, placement.Tables.Count > 0 ? string.Join(',', placement.Tables) : "(forgotten)", null]),
+        };
 
-    private static string Text(WriteRate rate) => (rate.WritesPerSecond, rate.BytesPerSecond) switch
+    private static string FormatRate(WriteRate rate) => (rate.WritesPerSecond, rate.BytesPerSecond) switch
     {
         (var writes, 0) => $"{writes}/s",
         (0, var bytes) => $"{bytes}B/s",

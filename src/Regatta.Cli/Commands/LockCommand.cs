@@ -10,13 +10,12 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta lock</c>: acquires a distributed lock and runs a command while holding it.</summary>
 internal static class LockCommand
 {
     /// <summary>How long to wait after Ctrl-C before killing the child process. It receives Ctrl-C too, so it may exit by itself.</summary>
-    private static readonly TimeSpan TimeToEnd = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan KillGracePeriod = TimeSpan.FromSeconds(10);
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> name = new("NAME", "Name of the lock. Only one caller can hold it at a time.");
         Positional<string[]> program = new("COMMAND",
@@ -31,53 +30,53 @@ internal static class LockCommand
         {
             name, program, ttl, common.Table,
         };
-        return common.Runs(common.Connected(command), async (run, token) =>
+        return common.SetAction(common.WithClientOptions(command), async (run, token) =>
         {
-            await using HeldLock held = await run.Client.Leases.LockAsync(
-                run.Table, ByteString.CopyFromUtf8(run.Get(name)), LeaseId.Seconds(run.Get(ttl), "--ttl"), token);
-            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token, held.Lost);
-            if (run.Get(program) is { Length: > 0 } words)
+            await using HeldLock heldLock = await run.Client.Leases.LockAsync(
+                run.Table, ByteString.CopyFromUtf8(run.Get(name)), LeaseArguments.ParseTtlSeconds(run.Get(ttl), "--ttl"), token);
+            using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token, heldLock.Lost);
+            if (run.Get(program) is { Length: > 0 } arguments)
             {
-                int code = await RunAsync(words, held, ending.Token);
-                return held.Lost.IsCancellationRequested ? throw Lost(run.Get(name)) : code;
+                int code = await RunAsync(arguments, heldLock, stop.Token);
+                return heldLock.Lost.IsCancellationRequested ? throw LockLostError(run.Get(name)) : code;
             }
 
-            await run.PrintFieldsAsync(("key", EscapedText.Of(held.Key.Span)), ("create_revision", held.CreateRevision));
-            await Task.Delay(Timeout.InfiniteTimeSpan, run.Context.Clock, ending.Token)
+            await run.PrintFieldsAsync(("key", ByteEscaping.Escape(heldLock.Key.Span)), ("create_revision", heldLock.CreateRevision));
+            await Task.Delay(Timeout.InfiniteTimeSpan, run.Context.Clock, stop.Token)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            return held.Lost.IsCancellationRequested ? throw Lost(run.Get(name)) : ExitCode.Ok;
+            return heldLock.Lost.IsCancellationRequested ? throw LockLostError(run.Get(name)) : ExitCode.Ok;
         });
     }
 
-    private static CommandException Lost(string name) =>
+    private static CommandException LockLostError(string name) =>
         new(ExitCode.Failed, $"the lock {name} was lost: its lease was revoked or could not be renewed in time");
 
-    private static async Task<int> RunAsync(string[] words, HeldLock held, CancellationToken ending)
+    private static async Task<int> RunAsync(string[] arguments, HeldLock heldLock, CancellationToken stop)
     {
-        ProcessStartInfo start = new(words[0], words[1..]) { UseShellExecute = false };
-        start.Environment["REGATTA_LOCK_KEY"] = EscapedText.Of(held.Key.Span);
-        start.Environment["REGATTA_LOCK_REVISION"] = held.CreateRevision.ToString(CultureInfo.InvariantCulture);
-        using Process process = Start(start);
+        ProcessStartInfo startInfo = new(arguments[0], arguments[1..]) { UseShellExecute = false };
+        startInfo.Environment["REGATTA_LOCK_KEY"] = ByteEscaping.Escape(heldLock.Key.Span);
+        startInfo.Environment["REGATTA_LOCK_REVISION"] = heldLock.CreateRevision.ToString(CultureInfo.InvariantCulture);
+        using Process process = StartChildProcess(startInfo);
         try
         {
-            await process.WaitForExitAsync(ending);
+            await process.WaitForExitAsync(stop);
         }
         catch (OperationCanceledException)
         {
-            await EndAsync(process, held.Lost);
+            await TerminateAsync(process, heldLock.Lost);
         }
 
         return process.ExitCode;
     }
 
     /// <summary>Gives the child process time to exit after Ctrl-C, then kills it. Kills it at once if the lock is lost.</summary>
-    private static async Task EndAsync(Process process, CancellationToken lost)
+    private static async Task TerminateAsync(Process process, CancellationToken lockLost)
     {
-        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(lost);
-        limit.CancelAfter(TimeToEnd);
+        using CancellationTokenSource timeout = CancellationTokenSource.CreateLinkedTokenSource(lockLost);
+        timeout.CancelAfter(KillGracePeriod);
         try
         {
-            await process.WaitForExitAsync(limit.Token);
+            await process.WaitForExitAsync(timeout.Token);
         }
         catch (OperationCanceledException)
         {
@@ -86,15 +85,15 @@ internal static class LockCommand
         }
     }
 
-    private static Process Start(ProcessStartInfo start)
+    private static Process StartChildProcess(ProcessStartInfo startInfo)
     {
         try
         {
-            return Process.Start(start)!;
+            return Process.Start(startInfo)!;
         }
         catch (Win32Exception e)
         {
-            throw new CommandException(ExitCode.Failed, $"the program {start.FileName} cannot be started: {e.Message}");
+            throw new CommandException(ExitCode.Failed, $"the program {startInfo.FileName} cannot be started: {e.Message}");
         }
     }
 }

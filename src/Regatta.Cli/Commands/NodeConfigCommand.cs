@@ -3,11 +3,10 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta node config</c>: prints the settings of a running node.</summary>
 internal static class NodeConfigCommand
 {
-    public static Command Create(CommonOptions common) =>
-        common.Runs(new Command("config", "Print the settings of the node that answers, with secrets masked."), async (run, token) =>
+    public static Command Create(CommonCliOptions common) =>
+        common.SetAction(new Command("config", "Print the settings of the node that answers, with secrets masked."), async (run, token) =>
         {
             StatusResponse reply = await run.Client.Cluster.StatusAsync(config: true, token);
             await run.PrintRowsAsync(["option", "value"], (reply.Config?.Fields ?? [])

@@ -6,18 +6,18 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands;
 
 /// <summary>Reads the tables of a running site through the client API, for <c>regatta backup create</c>.</summary>
-internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
+internal sealed class SiteBackupSource(RegattaClient client) : IBackupSource
 {
-    public string? Node => null;
+    public string? NodeName => null;
 
     public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) =>
         client.Backups.CopyCatalogueAsync(cancellationToken);
 
-    public async Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
+    public async Task<IBackupSnapshot?> OpenSnapshotAsync(string table, CancellationToken cancellationToken)
     {
         try
         {
-            return new Copy(await RetriedAsync(() => client.Backups.CopyAsync(table, cancellationToken)));
+            return new BackupSnapshot(await WrapTransientErrorsAsync(() => client.Backups.CopyAsync(table, cancellationToken)));
         }
         catch (RegattaException e) when (e.Status == StatusCode.NotFound)
         {
@@ -25,7 +25,7 @@ internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
         }
     }
 
-    private static async Task<T> RetriedAsync<T>(Func<Task<T>> call)
+    private static async Task<T> WrapTransientErrorsAsync<T>(Func<Task<T>> call)
     {
         try
         {
@@ -33,21 +33,20 @@ internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
         }
         catch (RegattaException e) when (e.Kind == FailureKind.Unreachable || e.Status == StatusCode.DataLoss)
         {
-            throw new TryAgainException(e.Message, e);
+            throw new SourceUnavailableException(e.Message, e);
         }
     }
 
-    /// <summary>Adapts the client's handle for a table snapshot (<c>CopiedTable</c>) to the backup library's <c>ICopiedTable</c>.</summary>
-    private sealed class Copy(CopiedTable copied) : ICopiedTable
+    private sealed class BackupSnapshot(CopiedTable snapshot) : IBackupSnapshot
     {
-        public TableFiles Files => copied.Files;
+        public TableFiles Files => snapshot.Files;
 
         public Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken) =>
-            RetriedAsync(() => copied.ReadAsync(part, cancellationToken));
+            WrapTransientErrorsAsync(() => snapshot.ReadAsync(part, cancellationToken));
 
         public ValueTask DisposeAsync()
         {
-            copied.Dispose();
+            snapshot.Dispose();
             return ValueTask.CompletedTask;
         }
     }

@@ -9,7 +9,7 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta site invite</c>: prints a join token for each node of a new site, or admits restored sites.</summary>
 internal static class SiteInviteCommand
 {
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> site = new("NAME", "Name of the new site. Access rules refer to it as group:NAME.");
         ValueOption<string> nodes = new("--nodes", "HOST,...",
@@ -33,36 +33,40 @@ internal static class SiteInviteCommand
         {
             site, nodes, tables, upstream, forward, add, ttl, admit,
         };
-        Confirmation confirmation = new(command);
-        Option[] ofTokens = [nodes, tables, upstream, forward, add, ttl];
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        Option[] tokenOptions = [nodes, tables, upstream, forward, add, ttl];
+        return common.SetAction(command, async (run, token) =>
         {
             if (run.Get(admit))
             {
-                if (ofTokens.FirstOrDefault(run.IsGiven) is { } option)
-                    throw CommandException.Usage($"{option.Name} cannot be used with --admit", "a site returns as it is in the backup");
-                await confirmation.ChangeSitesAsync(
+                if (tokenOptions.FirstOrDefault(run.IsSpecified) is { } option)
+                    throw CommandException.UsageError(
+                        $"{option.Name} cannot be used with --admit", "a site returns as it is in the backup");
+                await confirmation.ConfirmAndApplyAsync(
                     run, run.Get(site),
                     isDryRun => run.Client.Access.AdmitSitesAsync(new() { Sites = run.Get(site), DryRun = isDryRun }, token), token);
                 return;
             }
 
             if (confirmation.IsDryRun(run))
-                throw CommandException.Usage("--dry-run works only with --admit", "omit it to create join tokens");
+                throw CommandException.UsageError("--dry-run works only with --admit", "omit it to create join tokens");
             string[] hosts = [.. CommaList.Split(run.Get(nodes))];
             InviteRequest request = new()
             {
                 Site = run.Get(site),
-                Nodes = { hosts.Select(static node => new InvitedNode { Hosts = { CertsCommand.HostsOf(node.Split('+')).Distinct() } }) },
+                Nodes =
+                {
+                    hosts.Select(static node => new InvitedNode { Hosts = { CertsCommand.WithLoopbackHosts(node.Split('+')).Distinct() } }),
+                },
                 Tables = { CommaList.Split(run.Get(tables)) },
                 Upstream = { CommaList.Split(run.Get(upstream)) },
                 Forward = run.Get(forward),
                 Add = run.Get(add),
-                TtlMs = (ulong)Duration.Parse(run.Get(ttl), ttl.Name).TotalMilliseconds,
+                TtlMs = (ulong)DurationArgument.Parse(run.Get(ttl), ttl.Name).TotalMilliseconds,
             };
             InviteResponse reply = await run.Client.Access.InviteAsync(request, token);
             // The simple format prints only the tokens, in the form that --join-file reads.
-            await (run.Format() == OutputFormat.Simple
+            await (run.GetFormat() == OutputFormat.Simple
                 ? run.Context.PrintLineAsync(string.Join('\n', reply.Tokens))
                 : run.PrintRowsAsync(["node", "token"], hosts.Zip(reply.Tokens, static (node, text) => (object?[])[node, text])));
         });

@@ -6,15 +6,14 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site promote</c>: makes a follower site the leader site.</summary>
 internal static class SitePromoteCommand
 {
-    private static readonly string[] Columns = ["table", "revision", "former_leader_revision"];
+    private static readonly string[] OutputColumns = ["table", "revision", "former_leader_revision"];
 
     // Plans and handovers need a long timeout, because the node waits for sites that do not answer.
-    private static readonly TimeSpan LeastPlanTimeout = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan MinPlanTimeout = TimeSpan.FromSeconds(15);
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Flag force = new("--force",
             "Promote this site when the leader site is lost. Prints a plan, asks for confirmation, and catches up from all reachable "
@@ -23,60 +22,60 @@ internal static class SitePromoteCommand
         Flag fromGo = new("--from-go-regatta",
             "Take over from a leader site that runs Go Regatta. Compares all keys and values, prints a plan, asks for confirmation, and "
                 + "checks that no one else is writing there. With --dry-run, only runs the comparison.");
-        ValueOption<string> giveUp = new(
+        ValueOption<string> giveUpTables = new(
             "--give-up-tables", "NAMES",
             "Comma-separated list of tables to abandon. With --force, they are removed if no reachable site has a complete copy. With "
                 + "--from-go-regatta, use this to skip tables whose names are not valid in Regatta.",
             defaultValue: "");
-        ValueOption<string> skip = new(
+        ValueOption<string> skipSites = new(
             "--skip-sites", "NAMES",
             "With --force, a comma-separated list of sites not to catch up from. Use the names shown in the plan. Without --force, the "
                 + "follower sites that need not reach this site.",
             defaultValue: "");
-        ValueOption<string> trust = new(
+        ValueOption<string> trustSites = new(
             "--trust-sites", "NAMES",
             "With --force, a comma-separated list of sites to catch up from although they lack the right to be promoted. Anyone who "
                 + "controls such a site can plant data and access rules.",
             defaultValue: "");
-        Flag alone = new("--without-witnesses",
+        Flag withoutWitnesses = new("--without-witnesses",
             "With --force, remove the witnesses without asking them, because most of them are lost for good. If the old leader site is "
                 + "still running, two sites can then accept writes.");
-        ValueOption<ulong> bump = BumpRevision.Create();
+        ValueOption<ulong> bump = BumpRevisionOption.Create();
         Command command = new(
             "promote",
             "Make this follower site the leader site, and turn the current leader site into a follower. No writes are lost, and writes "
                 + "pause for less than two seconds. For each table, prints the last revision received from the old leader site and the "
                 + "last revision that site is known to have had. Safe to run again.")
         {
-            force, fromGo, giveUp, skip, trust, alone, bump,
+            force, fromGo, giveUpTables, skipSites, trustSites, withoutWitnesses, bump,
         };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
             PromoteRequest request = new()
             {
                 Force = run.Get(force),
                 FromGoRegatta = run.Get(fromGo),
                 BumpRevision = run.Get(bump),
-                GiveUpTables = { CommaList.Split(run.Get(giveUp)) },
-                SkipSites = { CommaList.Split(run.Get(skip)) },
-                TrustSites = { CommaList.Split(run.Get(trust)) },
-                WithoutWitnesses = run.Get(alone),
+                GiveUpTables = { CommaList.Split(run.Get(giveUpTables)) },
+                SkipSites = { CommaList.Split(run.Get(skipSites)) },
+                TrustSites = { CommaList.Split(run.Get(trustSites)) },
+                WithoutWitnesses = run.Get(withoutWitnesses),
             };
             bool hasPlan = request.Force || request.FromGoRegatta;
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
-                throw CommandException.Usage(
+                throw CommandException.UsageError(
                     "--from-go-regatta cannot be used with --force or --skip-sites",
                     "if the Go Regatta leader site is running, omit --force and --skip-sites; if it is lost, "
                     + "use --force instead of --from-go-regatta");
             if (!hasPlan && (confirmation.IsDryRun(run) || request.GiveUpTables.Count > 0))
-                throw CommandException.Usage("--dry-run and --give-up-tables cannot be used in a planned promotion",
+                throw CommandException.UsageError("--dry-run and --give-up-tables cannot be used in a planned promotion",
                     "omit them: a planned promotion loses no writes; add --force only if the leader site is lost");
             if (!request.Force && request.TrustSites.Count > 0)
-                throw CommandException.Usage("--trust-sites needs --force",
+                throw CommandException.UsageError("--trust-sites needs --force",
                     "omit --trust-sites for a planned promotion; add --force only if the leader site is lost");
             if (request is { Force: false, WithoutWitnesses: true })
-                throw CommandException.Usage(
+                throw CommandException.UsageError(
                     "--without-witnesses needs --force",
                     "for a planned promotion, omit --without-witnesses; to stop using witnesses, run `regatta site witnesses --off`");
             string site = await run.PinSiteAsync(token);
@@ -84,35 +83,35 @@ internal static class SitePromoteCommand
                 return ExitCode.Ok;
             PromoteResponse reply = await CallAsync(run, hasPlan, "promoting the site", client => PromoteAsync(client, request, token));
             await run.PrintRowsAsync(
-                Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
+                OutputColumns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             if (request.Force)
             {
-                await run.Context.Error.WriteLineAsync(
+                await run.Context.StandardError.WriteLineAsync(
                     "the former leader site's revisions are the last known ones; any writes that it accepted after them are lost");
             }
 
-            await run.Context.Error.WriteLineAsync($"{site} is now the leader site");
-            WarnOfUnconfirmed(run, reply.UnconfirmedAddresses);
-            PromotedTable[] lacking = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
-            foreach (PromotedTable table in lacking)
+            await run.Context.StandardError.WriteLineAsync($"{site} is now the leader site");
+            WarnUnconfirmedNodes(run, reply.UnconfirmedAddresses);
+            PromotedTable[] incompleteTables = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];
+            foreach (PromotedTable table in incompleteTables)
                 run.Warn(
                     $"table {table.Name}: "
                         + $"revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site are missing here");
             // Treat missing revisions as a failure only when migrating from Go Regatta (jamf/regatta). In a forced promotion, the operator
             // has already accepted the loss.
-            return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
+            return request.FromGoRegatta && incompleteTables.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
     }
 
-    private static async Task<T> CallAsync<T>(Invocation run, bool mayReadTables, string activity, Func<RegattaClient, Task<T>> call)
+    private static async Task<T> CallAsync<T>(CommandInvocation run, bool mayReadTables, string activity, Func<RegattaClient, Task<T>> call)
     {
         if (mayReadTables)
-            return await LongCall.RunAsync(run, activity, call, PatientClient.FetchTimeout);
-        using RegattaClient client = PatientClient.Of(run, LeastPlanTimeout);
+            return await LongRunningCall.RunAsync(run, activity, call, LongTimeoutClientFactory.TableFetchTimeout);
+        using RegattaClient client = LongTimeoutClientFactory.Create(run, MinPlanTimeout);
         return await call(client);
     }
 
-    private static void WarnOfUnconfirmed(Invocation run, IEnumerable<string> addresses)
+    private static void WarnUnconfirmedNodes(CommandInvocation run, IEnumerable<string> addresses)
     {
         foreach (string address in addresses)
             run.Warn($"the node at {address} has not confirmed the promotion; "
@@ -135,9 +134,9 @@ internal static class SitePromoteCommand
     /// <summary>Gets the promotion plan, adds it to the request, and asks for confirmation.</summary>
     /// <returns>False for a dry run, or if there is nothing to do.</returns>
     private static async Task<bool> ConfirmAsync(
-        Invocation run, Confirmation confirmation, PromoteRequest request, string site, CancellationToken token)
+        CommandInvocation run, ConfirmationPrompt confirmation, PromoteRequest request, string site, CancellationToken token)
     {
-        PlanPromotionRequest question = new()
+        PlanPromotionRequest planRequest = new()
         {
             SkipSites = { request.SkipSites },
             TrustSites = { request.TrustSites },
@@ -146,31 +145,34 @@ internal static class SitePromoteCommand
             WithoutWitnesses = request.WithoutWitnesses,
         };
         PromotionPlan plan =
-            await CallAsync(run, request.FromGoRegatta, "comparing the tables", client => client.Site.PlanPromotionAsync(question, token));
-        string[] witnesses = PromotionPlanText.OfWitnesses(plan, request.WithoutWitnesses);
+            await CallAsync(
+                run, request.FromGoRegatta, "comparing the tables", client => client.Site.PlanPromotionAsync(planRequest, token));
+        string[] witnesses = SitePromotionPlanText.DescribeWitnesses(plan, request.WithoutWitnesses);
         if (plan.Renews)
-            return await confirmation.ConfirmAsync(run, [.. PromotionPlanText.OfNewEpoch(site), .. witnesses], "promote", token);
+            return await confirmation.ConfirmAsync(run, [.. SitePromotionPlanText.DescribeNewEpoch(site), .. witnesses], "promote", token);
         if (plan.Leads)
         {
             run.Warn("this site is the leader site and accepts writes; nothing was changed"
                 + (request.Force ? ". To begin a new epoch anyway, add a --bump-revision that differs from the last one" : ""));
-            WarnOfUnconfirmed(run, plan.UnconfirmedAddresses);
+            WarnUnconfirmedNodes(run, plan.UnconfirmedAddresses);
             return false;
         }
 
-        string[] missing = [.. plan.Tables.Where(static table => table.Missing.Length > 0).Select(static table => table.Name)];
-        string[] lines = request.FromGoRegatta ? PromotionPlanText.FromGoRegatta(plan, site) : PromotionPlanText.Of(plan, site);
-        if (missing.Except(request.GiveUpTables).Any())
+        string[] missingTables = [.. plan.Tables.Where(static table => table.Missing.Length > 0).Select(static table => table.Name)];
+        string[] lines = request.FromGoRegatta
+            ? SitePromotionPlanText.DescribeTakeoverFromGoRegatta(plan, site)
+            : SitePromotionPlanText.Describe(plan, site);
+        if (missingTables.Except(request.GiveUpTables).Any())
         {
-            Confirmation.Show(run, lines);
-            (string problem, string remedy) = request.FromGoRegatta
+            ConfirmationPrompt.PrintPlan(run, lines);
+            (string problem, string hint) = request.FromGoRegatta
                 ? ("cannot promote: these Go Regatta tables have names that are not valid in Regatta:",
                     "at the leader site, copy any data that you need to tables with valid names; then skip the old tables")
                 : ("cannot promote: no reachable site has a complete copy of these tables:",
                     "start a site that has the data, or remove these tables and lose their data");
             throw new CommandException(
-                ExitCode.Failed, $"{problem} {string.Join(", ", missing)}; nothing was changed",
-                $"{remedy} with --give-up-tables {string.Join(',', missing)}");
+                ExitCode.Failed, $"{problem} {string.Join(", ", missingTables)}; nothing was changed",
+                $"{hint} with --give-up-tables {string.Join(',', missingTables)}");
         }
 
         request.Planned.AddRange(plan.Tables);

@@ -8,9 +8,9 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta site recover</c>: turns the data directory of a stopped node into a single-node site.</summary>
 internal static class SiteRecoverCommand
 {
-    private static readonly string[] Columns = ["table", "revision", "complete"];
+    private static readonly string[] OutputColumns = ["table", "revision", "complete"];
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         ValueOption<string> directory = new("--data-dir", "DIR", "Data directory of a stopped node.") { Required = true };
         Command command = new(
@@ -21,24 +21,25 @@ internal static class SiteRecoverCommand
         {
             directory,
         };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            using StoppedNode node = await StoppedNode.OpenAsync(run.Get(directory), run.Context.Clock, token);
-            DiskContents disk = node.Contents;
-            if (!await confirmation.ConfirmAsync(run, Plan(disk), "recover", token))
+            using StoppedNodeDirectory node = await StoppedNodeDirectory.OpenAsync(run.Get(directory), run.Context.Clock, token);
+            DataDirectorySummary disk = node.Contents;
+            if (!await confirmation.ConfirmAsync(run, DescribePlan(disk), "recover", token))
                 return;
             await RecoverAsync(node, token);
             await run.PrintRowsAsync(
-                Columns, disk.Tables.Select(static object[] (table) => [table.Name, table.Revision, table.Problem is null ? "yes" : "no"]));
-            await run.Context.Error.WriteLineAsync(
+                OutputColumns,
+                disk.Tables.Select(static object[] (table) => [table.Name, table.Revision, table.Problem is null ? "yes" : "no"]));
+            await run.Context.StandardError.WriteLineAsync(
                 "Start the node with these changes to its settings, then add more nodes with `regatta node add`:");
-            await run.Context.Error.WriteLineAsync(
+            await run.Context.StandardError.WriteLineAsync(
                 $"  --raft.join false --raft.node-id {disk.NodeId} --raft.initial-members {disk.NodeId}=HOST:PORT");
         });
     }
 
-    private static async Task RecoverAsync(StoppedNode node, CancellationToken token)
+    private static async Task RecoverAsync(StoppedNodeDirectory node, CancellationToken token)
     {
         try
         {
@@ -46,15 +47,15 @@ internal static class SiteRecoverCommand
         }
         catch (Exception e)
         {
-            (int code, string message, _) = ErrorReport.Describe(e, token);
+            (int code, string message, _) = CliErrorPrinter.Describe(e, token);
             throw new CommandException(code, message, "the recovery is not complete: run this command again before you start the node");
         }
     }
 
-    private static IEnumerable<string> Plan(DiskContents disk)
+    private static IEnumerable<string> DescribePlan(DataDirectorySummary disk)
     {
         yield return $"node {disk.NodeId} becomes the only node of its site; the data directories of the other nodes can never join it";
-        foreach (DiskTable table in disk.Tables)
+        foreach (OfflineTableSummary table in disk.Tables)
         {
             yield return table switch
             {

@@ -13,9 +13,9 @@ internal static class SiteWitnessesCommand
 {
     // The timeout is long because changing the witnesses takes one full period of the leader site's lease. The server also waits for sites
     // that do not respond.
-    private static readonly TimeSpan LeastTimeout = TimeSpan.FromSeconds(45);
+    private static readonly TimeSpan MinCallTimeout = TimeSpan.FromSeconds(45);
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string?> sites = new("SITES", "Three or five sites, separated by commas, including the leader site.")
         {
@@ -29,25 +29,27 @@ internal static class SiteWitnessesCommand
         {
             sites, off,
         };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            using RegattaClient client = PatientClient.Of(run, LeastTimeout);
+            using RegattaClient client = LongTimeoutClientFactory.Create(run, MinCallTimeout);
             WitnessesRequest request = new() { Sites = { CommaList.Split(run.Get(sites) ?? "") }, Off = run.Get(off) };
             if (run.Get(sites) is not null && request.Sites.Count == 0)
-                throw CommandException.Usage("the SITES argument is empty", "name three or five sites, or use --off to turn witnesses off");
+                throw CommandException.UsageError(
+                    "the SITES argument is empty", "name three or five sites, or use --off to turn witnesses off");
             if (request.Off || request.Sites.Count > 0)
             {
-                WitnessesResponse planned = await client.Site.WitnessesAsync(new(request) { DryRun = true }, token);
-                if (!await confirmation.ConfirmAsync(run, planned.Plan, "witnesses", token))
+                WitnessesResponse dryRun = await client.Site.WitnessesAsync(new(request) { DryRun = true }, token);
+                if (!await confirmation.ConfirmAsync(run, dryRun.Plan, "witnesses", token))
                     return;
             }
 
             WitnessesResponse reply = await client.Site.WitnessesAsync(request, token);
             await run.PrintRowsAsync(
-                ["site", "state"], reply.Witnesses.Select(static one => (object[])[one.Name, one.Problem.Length > 0 ? one.Problem : "ok"]));
+                ["site", "state"],
+                reply.Witnesses.Select(static witness => (object[])[witness.Name, witness.Problem.Length > 0 ? witness.Problem : "ok"]));
             if (reply.Witnesses.Count == 0)
-                await run.Context.Error.WriteLineAsync("there are no witnesses");
+                await run.Context.StandardError.WriteLineAsync("there are no witnesses");
         });
     }
 }

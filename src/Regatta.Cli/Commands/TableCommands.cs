@@ -6,74 +6,73 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table</c>: creates, deletes, lists, checks and repairs tables.</summary>
 internal static class TableCommands
 {
-    public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them across nodes.")
+    public static Command Create(CommonCliOptions common) =>
+        common.WithClientOptions(new Command("table", "Create, delete, list and revert tables, and compare them across nodes.")
         {
-            MakeCreate(common), MakeDelete(common), TableListCommand.Create(common), TableLogCommand.Create(common),
-            TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common), MakeMoveLeader(common),
-            TablePurgeCommand.Create(common),
+            BuildCreate(common), BuildDelete(common), TableListCommand.Create(common), TableLogCommand.Create(common),
+            TableHashCommand.Create(common), TableRevertCommand.Create(common), BuildAdopt(common), BuildMoveLeader(common),
+            TablePurgeHistoryCommand.Create(common),
         });
 
-    private static Command MakeCreate(CommonOptions common)
+    private static Command BuildCreate(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE",
             "Name of the table: 1 to 128 characters from A-Z, a-z, 0-9, '.', '_' and '-', starting with a letter or digit.");
         Command command = new("create", "Create an empty table and wait until it accepts writes.") { name };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
             CreateTableResponse reply = await run.Client.Tables.CreateAsync(run.Get(name), token);
             await run.PrintFieldsAsync(("created", run.Get(name)), ("id", reply.Id));
         });
     }
 
-    private static Command MakeDelete(CommonOptions common)
+    private static Command BuildDelete(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE", "Name of the table.");
         Command command = new(
             "delete", "Delete a table and all of its data from every site. Prints a plan and asks for confirmation.") { name };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
             string table = run.Get(name);
             string? id = await FindIdAsync();
-            KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
+            AffectedKeyCount keys = await AffectedKeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
             // The server refuses to delete a staged table, so a dry run must fail too. The server makes an exception for a damaged table,
             // so skip this check if the keys could not be counted.
-            string staged = table.Split('@')[0];
-            if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(staged, token))
+            string baseName = table.Split('@')[0];
+            if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(baseName, token))
             {
                 throw new CommandException(
-                    ExitCode.Failed, $"table '{staged}' uses staged releases, so it cannot be deleted",
-                    $"run `regatta release remove {staged}` first to turn staged releases off");
+                    ExitCode.Failed, $"table '{baseName}' uses staged releases, so it cannot be deleted",
+                    $"run `regatta release remove {baseName}` first to turn staged releases off");
             }
 
             string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
                 return;
-            string? current = await FindIdAsync();
-            if (current != id)
+            string? currentId = await FindIdAsync();
+            if (currentId != id)
                 throw new CommandException(ExitCode.Failed,
-                    $"table '{table}' was {(current is null ? "deleted" : "replaced")} by someone else before you confirmed; "
-                    + "nothing was changed", current is null ? "" : "to delete the new table, repeat the command");
+                    $"table '{table}' was {(currentId is null ? "deleted" : "replaced")} by someone else before you confirmed; "
+                    + "nothing was changed", currentId is null ? "" : "to delete the new table, repeat the command");
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
 
-            async Task<string?> FindIdAsync() => confirmation.Asks(run)
-                ? (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(listed => listed.Name == table)?.Id
+            async Task<string?> FindIdAsync() => confirmation.WillPrompt(run)
+                ? (await run.Client.Tables.ListAsync(token)).Tables.FirstOrDefault(info => info.Name == table)?.Id
                 : null;
         });
     }
 
-    private static Command MakeMoveLeader(CommonOptions common)
+    private static Command BuildMoveLeader(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE", "Name of the table.");
         ValueOption<ulong> to = new("--to", "NODE", "ID of the new leader; `regatta node list` shows the IDs.") { Required = true };
         Command command = new(
             "move-leader", "Move the leadership of a table to another node, and wait until it leads.") { name, to };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
             await run.PinSiteAsync(token);
             MoveLeaderResponse reply = await run.Client.Site.MoveLeaderAsync(run.Get(name), run.Get(to), token);
@@ -81,7 +80,7 @@ internal static class TableCommands
         });
     }
 
-    private static Command MakeAdopt(CommonOptions common)
+    private static Command BuildAdopt(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE", "Name of the table.");
         Command command = new(
@@ -92,27 +91,29 @@ internal static class TableCommands
         {
             name,
         };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
             string table = run.Get(name);
             await run.PinSiteAsync(token);
-            if (!await confirmation.ConfirmAsync(run, await AdoptPlanAsync(run, table, token), table, token))
+            if (!await confirmation.ConfirmAsync(run, await DescribeAdoptionAsync(run, table, token), table, token))
                 return;
-            AdoptResponse reply = await LongCall.RunAsync(
-                run, $"fetching table {table}", client => client.Site.AdoptAsync(table, token), PatientClient.FetchTimeout);
+            AdoptResponse reply = await LongRunningCall.RunAsync(
+                run, $"fetching table {table}", client => client.Site.AdoptAsync(table, token), LongTimeoutClientFactory.TableFetchTimeout);
             await run.PrintFieldsAsync(("adopted", table), ("given_up_revision", reply.Header.Revision));
         });
     }
 
-    private static async Task<string[]> AdoptPlanAsync(Invocation run, string table, CancellationToken token)
+    private static async Task<string[]> DescribeAdoptionAsync(CommandInvocation run, string table, CancellationToken token)
     {
-        KeyCount here = await KeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Site, token);
-        FollowedTable? followed = (await run.Client.Site.FollowingAsync(token)).Tables.FirstOrDefault(one => one.Name == table);
-        string there = followed is { Following.LeaderRevision: > 0 and var revision } ? $", last seen at revision {revision}" : "";
+        AffectedKeyCount localKeys = await AffectedKeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Site, token);
+        FollowedTable? followedTable = (await run.Client.Site.FollowingAsync(token)).Tables.FirstOrDefault(entry => entry.Name == table);
+        string leaderText = followedTable is { Following.LeaderRevision: > 0 and var revision }
+            ? $", last seen at revision {revision}"
+            : "";
         return
         [
-            $"replace table {table} of this site, which has {here}, with the leader site's{there}",
+            $"replace table {table} of this site, which has {localKeys}, with the leader site's{leaderText}",
             $"changes that exist only at this site will be lost; save them first with `regatta export -t {table} --consistency local`",
         ];
     }

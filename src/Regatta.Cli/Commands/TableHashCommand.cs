@@ -9,9 +9,9 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta table hash</c>: checks whether all nodes of a site have the same data.</summary>
 internal static class TableHashCommand
 {
-    private static readonly string[] Columns = ["node", "revision", "hash", "chain_hash"];
+    private static readonly string[] OutputColumns = ["node", "revision", "hash", "chain_hash"];
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE", "Name of the table.");
         ValueOption<ulong> revision = new("--revision", "REVISION",
@@ -26,34 +26,34 @@ internal static class TableHashCommand
         {
             name, revision,
         };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
-            TableHashResponse reply = await LongCall.RunAsync(
+            TableHashResponse reply = await LongRunningCall.RunAsync(
                 run, $"hashing table {run.Get(name)}", client => client.Site.TableHashAsync(run.Get(name), run.Get(revision), token));
-            NodeHash[] answers = [.. reply.Nodes.Where(node => node.Error.Length == 0)];
-            await run.PrintRowsAsync(Columns, answers.Select(Row));
-            return Report(run, run.Get(name), reply, answers) ? ExitCode.Ok : ExitCode.Failed;
+            NodeHash[] hashes = [.. reply.Nodes.Where(node => node.Error.Length == 0)];
+            await run.PrintRowsAsync(OutputColumns, hashes.Select(ToRow));
+            return VerifyHashes(run, run.Get(name), reply, hashes) ? ExitCode.Ok : ExitCode.Failed;
         });
     }
 
-    private static object[] Row(NodeHash node) => [node.NodeId, node.Revision, Hex(node.Hash), Hex(node.ChainHash)];
+    private static object[] ToRow(NodeHash node) => [node.NodeId, node.Revision, ToHex(node.Hash), ToHex(node.ChainHash)];
 
-    private static string Hex(ByteString hash) => Convert.ToHexStringLower(hash.Span);
+    private static string ToHex(ByteString hash) => Convert.ToHexStringLower(hash.Span);
 
     // Warns about errors and mismatches. Returns true if all nodes answered and their hashes agree.
-    private static bool Report(Invocation run, string table, TableHashResponse reply, NodeHash[] answers)
+    private static bool VerifyHashes(CommandInvocation run, string table, TableHashResponse reply, NodeHash[] hashes)
     {
         foreach (NodeHash node in reply.Nodes.Where(node => node.Error.Length > 0))
             run.Warn($"node {node.NodeId}: {node.Error}");
         // Ignore empty content hashes. For a past revision, a node can report only the hash of its history (ChainHash).
-        bool same = answers.Select(node => node.ChainHash).Distinct().Count() <= 1
-            && answers.Select(node => node.Hash).Where(hash => !hash.IsEmpty).Distinct().Count() <= 1;
-        if (!same)
+        bool areEqual = hashes.Select(node => node.ChainHash).Distinct().Count() <= 1
+            && hashes.Select(node => node.Hash).Where(hash => !hash.IsEmpty).Distinct().Count() <= 1;
+        if (!areEqual)
         {
             run.Warn(
                 $"the nodes differ in table {table} at revision {reply.Header.Revision}",
                 "keep the data directories of all nodes and report this");
         }
-        return same && answers.Length == reply.Nodes.Count;
+        return areEqual && hashes.Length == reply.Nodes.Count;
     }
 }

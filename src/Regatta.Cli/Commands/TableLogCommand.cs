@@ -6,41 +6,40 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table log</c>: lists a table's revisions, newest first.</summary>
 internal static class TableLogCommand
 {
-    private const int KeysInTable = 3;
+    private const int MaxKeysPerRow = 3;
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> table = new("TABLE", "Name of the table.");
         ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only changes to keys that begin with this.");
-        ValueOption<ulong?> newest = new("--to-revision", "REVISION", "The newest revision to list.");
+        ValueOption<ulong?> toRevision = new("--to-revision", "REVISION", "The newest revision to list.");
         ValueOption<uint> limit = new("--limit", "N", "Maximum number of revisions; 0 means no limit.", 20);
-        Flag escaped = BytesArgument.MakeEscapedOption();
+        Flag escaped = BytesArgument.CreateEscapedOption();
         Command command = new(
             "log",
             "List a table's revisions at this site with time, author, message and keys, newest first. The log goes back as far as the "
                 + "table's changelog. It names three keys of each revision, or 100 with another --output.")
         {
-            table, prefix, newest, limit, escaped,
+            table, prefix, toRevision, limit, escaped,
         };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
-            OutputFormat format = run.Format(OutputFormat.Table);
+            OutputFormat format = run.GetFormat(OutputFormat.Table);
             TableLogRequest request = new()
             {
                 Table = ByteString.CopyFromUtf8(run.Get(table)),
                 Prefix = BytesArgument.Parse(run.Get(prefix) ?? "", prefix.Name, run.Get(escaped)),
-                Before = run.Get(newest) is { } revision and < ulong.MaxValue ? revision + 1 : 0,
-                Limit = run.Get(limit) is > 0 and var most ? most : uint.MaxValue,
+                Before = run.Get(toRevision) is { } revision and < ulong.MaxValue ? revision + 1 : 0,
+                Limit = run.Get(limit) is > 0 and var count ? count : uint.MaxValue,
             };
             List<object?[]> rows = [];
             TableLogResponse page;
             do
             {
                 page = await run.Client.History.LogAsync(request, token);
-                rows.AddRange(page.Entries.Select(entry => Row(entry, format)));
+                rows.AddRange(page.Entries.Select(entry => ToRow(entry, format)));
                 request.Before = page.NextBefore;
                 request.Limit -= (uint)page.Entries.Count;
             }
@@ -54,28 +53,28 @@ internal static class TableLogCommand
         });
     }
 
-    private static object?[] Row(TableLogEntry entry, OutputFormat format) =>
+    private static object?[] ToRow(TableLogEntry entry, OutputFormat format) =>
     [
         entry.Revision,
-        entry.TimeMs > 0 ? Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)) : null,
+        entry.TimeMs > 0 ? ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)) : null,
         entry.Author.Length > 0 ? entry.Author : null,
         entry.Message.Length > 0 ? entry.Message : null,
         entry.Changes,
         format is OutputFormat.Json or OutputFormat.JsonLines
-            ? entry.Keys.Select(static one => new (string, object?)[] { ("key", one.Key), ("change", Verb(one)) })
-            : KeysText(entry, format == OutputFormat.Table ? KeysInTable : entry.Keys.Count),
+            ? entry.Keys.Select(static key => new (string, object?)[] { ("key", key.Key), ("change", GetOperationName(key)) })
+            : FormatKeys(entry, format == OutputFormat.Table ? MaxKeysPerRow : entry.Keys.Count),
     ];
 
     /// <summary>Formats the keys that a revision changed. Returns bytes, because a key need not be UTF-8.</summary>
-    private static ByteString? KeysText(TableLogEntry entry, int most)
+    private static ByteString? FormatKeys(TableLogEntry entry, int maxKeys)
     {
         List<byte> text = [];
-        foreach (ChangedKey one in entry.Keys.Take(most))
-            text.AddRange(ByteString.CopyFromUtf8($"{(text.Count > 0 ? ", " : "")}{Verb(one)} ").Concat(one.Key));
-        if (entry.Changes > (ulong)most)
+        foreach (ChangedKey key in entry.Keys.Take(maxKeys))
+            text.AddRange(ByteString.CopyFromUtf8($"{(text.Count > 0 ? ", " : "")}{GetOperationName(key)} ").Concat(key.Key));
+        if (entry.Changes > (ulong)maxKeys)
             text.AddRange(", ..."u8);
         return text.Count > 0 ? ByteString.CopyFrom(text.ToArray()) : null;
     }
 
-    private static string Verb(ChangedKey key) => key.IsDeleted ? "delete" : "put";
+    private static string GetOperationName(ChangedKey key) => key.IsDeleted ? "delete" : "put";
 }

@@ -10,7 +10,7 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta table revert</c>: restores a table's earlier content by writing it as one new revision.</summary>
 internal static class TableRevertCommand
 {
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> name = new("TABLE", "Name of the table.");
         ValueOption<string?> to = new("--to", "REVISION|TIME",
@@ -21,51 +21,52 @@ internal static class TableRevertCommand
         {
             Arity = ArgumentArity.ZeroOrOne,
         };
-        Flag escaped = BytesArgument.MakeEscapedOption();
+        Flag escaped = BytesArgument.CreateEscapedOption();
         Command command = new(
             "revert",
             "Restore an earlier state of one key or a whole table. This is one new revision, so you can revert it too. For a whole table, "
                 + "prints a plan and asks for confirmation; --dry-run lists the keys. Keys written while the command runs keep their new "
                 + "values, and keys that have or had a lease are skipped.")
         {
-            name, key, to, like, escaped, common.Message, common.Session,
+            name, key, to, like, escaped, common.WriteMessageOption, common.SessionFileOption,
         };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, (run, token) =>
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, (run, token) =>
         {
             PastState state = (run.Get(key), run.Get(to), run.Get(like)) switch
             {
-                ("", _, _) => throw CommandException.Usage("KEY is empty", "name a key, or omit KEY to revert the whole table"),
-                (not null, _, var other) when other is not null || confirmation.IsDryRun(run) => throw CommandException.Usage(
+                ("", _, _) => throw CommandException.UsageError("KEY is empty", "name a key, or omit KEY to revert the whole table"),
+                (not null, _, var other) when other is not null || confirmation.IsDryRun(run) => throw CommandException.UsageError(
                     "--like and --dry-run cannot be used when reverting a single key",
                     "to see the key's earlier values before you revert it, run `regatta kv history KEY`"),
-                (_, { } past, null) => PastArgument.Parse(past, run.Context.Clock),
+                (_, { } past, null) => RevisionOrTimeArgument.Parse(past, run.Context.Clock),
                 (null, null, { } other) => new() { OtherTable = other },
                 (not null, null, null) => new(),
-                _ => throw CommandException.Usage(
+                _ => throw CommandException.UsageError(
                     "specify either --to or --like (not both) to choose the state to revert to",
                     "for example, to undo an apply that created revision 8, use --to 7"),
             };
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
-            if (run.Get(key) is not { } only)
+            if (run.Get(key) is not { } keyText)
                 return RevertTableAsync(run, state, confirmation, token);
-            state.Key = BytesArgument.Parse(only, "KEY", run.Get(escaped));
+            state.Key = BytesArgument.Parse(keyText, "KEY", run.Get(escaped));
             return KeyRevert.RunAsync(run, state, token);
         });
     }
 
-    private static async Task RevertTableAsync(Invocation run, PastState state, Confirmation confirmation, CancellationToken token)
+    private static async Task RevertTableAsync(
+        CommandInvocation run, PastState state, ConfirmationPrompt confirmation, CancellationToken token)
     {
         string table = state.Table.ToStringUtf8();
-        await CheckSiteAsync(run, confirmation.IsDryRun(run), token);
-        List<CompareResponse> pages = await LongCall.RunAsync(
+        await RequireLeaderSiteAsync(run, confirmation.IsDryRun(run), token);
+        List<CompareResponse> pages = await LongRunningCall.RunAsync(
             run, $"comparing table {table}", client => client.History.CompareAsync(state, token).ToListAsync(token).AsTask());
         Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
-        string[] plan = Plan(table, state.OtherTable, pages[0], differences);
+        string[] plan = DescribePlan(table, state.OtherTable, pages[0], differences);
         if (confirmation.IsDryRun(run))
         {
-            Confirmation.Show(run, plan);
-            await ShowAsync(run, differences);
+            ConfirmationPrompt.PrintPlan(run, plan);
+            await PrintDifferencesAsync(run, differences);
             return;
         }
 
@@ -75,50 +76,51 @@ internal static class TableRevertCommand
             state.Revision = pages[0].Revision;
         state.PlannedAt = pages[0].Header.Revision;
         RevertResponse reply = await (state.StateCase == PastState.StateOneofCase.OtherTable
-            ? LongCall.RunAsync(run, $"reverting table {table}", client => client.History.RevertAsync(state, token))
+            ? LongRunningCall.RunAsync(run, $"reverting table {table}", client => client.History.RevertAsync(state, token))
             : run.Client.History.RevertAsync(state, token));
         await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
             ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
         {
-            await run.Context.Error.WriteLineAsync("warning: others wrote to the table after the plan was made, and their changes "
+            await run.Context.StandardError.WriteLineAsync("warning: others wrote to the table after the plan was made, and their changes "
                 + "were kept; run the command with --dry-run to see what still differs");
         }
     }
 
     /// <summary>Fails early at a follower site, which can plan a revert but cannot execute it. In a dry run, only warns.</summary>
-    private static async Task CheckSiteAsync(Invocation run, bool isDryRun, CancellationToken token)
+    private static async Task RequireLeaderSiteAsync(CommandInvocation run, bool isDryRun, CancellationToken token)
     {
-        SitesResponse known = await run.Client.Site.SitesAsync(token);
-        if (known.Sites[0].Leads)
+        SitesResponse response = await run.Client.Site.SitesAsync(token);
+        if (response.Sites[0].Leads)
             return;
-        string leader = known.Sites.FirstOrDefault(static site => site.Leads) is { } found ? $" ({found.Name})" : "";
-        string message = $"{known.Sites[0].Name} is a follower site, and a table can be reverted only at the leader site{leader}";
-        string hint = "run the command with" + (run.Hints.ToLeaderSite(known) ?? " the --context or --endpoints of the leader site");
+        string leader = response.Sites.FirstOrDefault(static site => site.Leads) is { } leaderSite ? $" ({leaderSite.Name})" : "";
+        string message = $"{response.Sites[0].Name} is a follower site, and a table can be reverted only at the leader site{leader}";
+        string hint = "run the command with" + (run.Hints.ForLeaderSite(response) ?? " the --context or --endpoints of the leader site");
         if (!isDryRun)
             throw new CommandException(ExitCode.Failed, message, hint);
         run.Warn(message, hint);
     }
 
-    private static string[] Plan(string table, string like, CompareResponse first, Difference[] differences)
+    private static string[] DescribePlan(string table, string sourceTable, CompareResponse firstPage, Difference[] differences)
     {
-        int deleted = differences.Count(static one => one.Then is null);
-        int created = differences.Count(static one => one.Now is null);
+        int deleted = differences.Count(static difference => difference.Then is null);
+        int created = differences.Count(static difference => difference.Now is null);
         return
         [
-            $"give table {table}, which is at revision {first.Header.Revision}, the content of "
-                + (like.Length == 0 ? $"revision {first.Revision}" : $"table {like}"),
-            $"delete {KeyCount.Of(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
-            $"skip {KeyCount.Of((long)first.Skipped)} with a current or former lease",
+            $"give table {table}, which is at revision {firstPage.Header.Revision}, the content of "
+                + (sourceTable.Length == 0 ? $"revision {firstPage.Revision}" : $"table {sourceTable}"),
+            $"delete {AffectedKeyCount.Format(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
+            $"skip {AffectedKeyCount.Format((long)firstPage.Skipped)} with a current or former lease",
         ];
     }
 
-    private static Task ShowAsync(Invocation run, Difference[] differences)
+    private static Task PrintDifferencesAsync(CommandInvocation run, Difference[] differences)
     {
-        OutputFormat format = run.Format(OutputFormat.Table);
-        return run.PrintRowsAsync(["key", "now", "then"], differences.Select(one => (object?[])
+        OutputFormat format = run.GetFormat(OutputFormat.Table);
+        return run.PrintRowsAsync(["key", "now", "then"], differences.Select(difference => (object?[])
         [
-            (one.Now ?? one.Then).Key, Records.ValueCell(one.Now?.Value, format), Records.ValueCell(one.Then?.Value, format),
+            (difference.Now ?? difference.Then).Key, ResultPrinter.TruncateValue(difference.Now?.Value, format),
+            ResultPrinter.TruncateValue(difference.Then?.Value, format),
         ]));
     }
 }

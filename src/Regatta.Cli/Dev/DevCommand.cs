@@ -13,7 +13,7 @@ namespace Regatta.Cli.Dev;
 /// <summary><c>regatta dev</c>: runs whole sites in one process on loopback, for development.</summary>
 internal static class DevCommand
 {
-    private const string Table = "default";
+    private const string DefaultTable = "default";
 
     public static Command Create(CommandContext context)
     {
@@ -24,36 +24,40 @@ internal static class DevCommand
         ValueOption<int> port = new("--base-port", "P",
             "The first node uses P for clients, P+1 for replication, P+2 for peers, P+3 for HTTP and P+4 for etcd clients (2379 with the "
                 + "default P). The second node starts at P+10, the second site at P+100, and so on. Use 0 to pick free ports.",
-            defaultValue: DevPorts.Default);
+            defaultValue: DevPorts.DefaultBasePort);
         ValueOption<string?> directory = new("--data-dir", "DIR",
-            $"Data directory, kept between runs. [default: {DevManifest.Variable}, or regatta/dev under XDG_STATE_HOME or ~/.local/state]")
+            $"Data directory, kept between runs. [default: {DevManifest.DirectoryEnvVar}, "
+                + "or regatta/dev under XDG_STATE_HOME or ~/.local/state]")
         {
             Recursive = true,
         };
-        ValueOption<string> level = new("--log-level", "LEVEL", "DEBUG, INFO, WARN or ERROR.", defaultValue: "WARN");
+        ValueOption<string> logLevel = new("--log-level", "LEVEL", "DEBUG, INFO, WARN or ERROR.", defaultValue: "WARN");
         Command command = new("dev",
             "Run one or more sites for development, in one process on 127.0.0.1, until Ctrl-C. Creates the table `default` and prints "
                 + "`ready` once every node is ready. Use `regatta dev set` in another terminal to stop, cut off and delay sites.")
         {
-            nodes, sites, port, directory, level,
+            nodes, sites, port, directory, logLevel,
         };
-        command.Add(DevSetCommand.Create(context, Root));
+        command.Add(DevSetFaultCommand.Create(context, GetDataDirectory));
         command.SetAction((parsed, token) =>
         {
-            string root = Root(parsed);
+            string root = GetDataDirectory(parsed);
             ThrowIfUnreadable(root);
             // By default, start the same sites as the last run. Any of them may have been promoted, so omitting one could omit the leader
             // site.
-            DevManifest? last = DevManifest.Load(root);
-            DevTopology size = DevTopology.Parse(parsed.GetValue(nodes) ?? last?.Nodes ?? 3, parsed.GetValue(sites) ?? last?.Sites ?? "1");
-            return RunAsync(root, size, Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
+            DevManifest? lastRun = DevManifest.Load(root);
+            DevTopology topology =
+                DevTopology.Parse(parsed.GetValue(nodes) ?? lastRun?.Nodes ?? 3, parsed.GetValue(sites) ?? lastRun?.Sites ?? "1");
+            return RunAsync(
+                root, topology, CreateNodeOptions(root, topology, parsed.GetValue(port), parsed.GetValue(logLevel)!), context, token);
         });
         return command;
 
-        string Root(ParseResult parsed) => (parsed.GetValue(directory) ?? DevManifest.DefaultDirectory(context.Environment)) switch
+        string GetDataDirectory(ParseResult parsed) => (parsed.GetValue(directory)
+            ?? DevManifest.GetDefaultDirectory(context.Environment)) switch
         {
-            null => throw CommandException.Usage("cannot find your home directory to store the data in", "pass --data-dir"),
-            "" => throw CommandException.Usage("--data-dir must not be an empty string", "name a directory, or leave the option out"),
+            null => throw CommandException.UsageError("cannot find your home directory to store the data in", "pass --data-dir"),
+            "" => throw CommandException.UsageError("--data-dir must not be an empty string", "name a directory, or leave the option out"),
             string root => Path.GetFullPath(root),
         };
     }
@@ -61,38 +65,39 @@ internal static class DevCommand
     /// <summary>Builds the options for every node, ordered by site.</summary>
     /// <param name="root">The directory that holds the data of all sites.</param>
     /// <param name="port">The client port of the first node, or 0 to choose free ports automatically.</param>
-    /// <param name="level">The nodes' log level.</param>
-    public static NodeOptions[] Options(string root, DevTopology size, int port, string level)
+    /// <param name="logLevel">The nodes' log level.</param>
+    public static NodeOptions[] CreateNodeOptions(string root, DevTopology topology, int port, string logLevel)
     {
-        DevPorts ports = DevPorts.From(port, size, root);
-        return [.. size.All.Select(place => Options(root, place.Site, place.Node, size, ports, level))];
+        DevPorts ports = DevPorts.Allocate(port, topology, root);
+        return [.. topology.AllNodes.Select(id => CreateNodeOptions(root, id.Site, id.Node, topology, ports, logLevel))];
     }
 
     private static async Task<int> RunAsync(
-        string root, DevTopology size, NodeOptions[] options, CommandContext context, CancellationToken stop)
+        string root, DevTopology topology, NodeOptions[] options, CommandContext context, CancellationToken stop)
     {
-        using IDisposable locked = Lock(root);
-        await using DevNetwork network = new(options.Select(static node => node.ClusterName).Distinct(), context.Clock);
-        using DevControl control = new();
-        NodeSupervisor supervisor = new(
+        using IDisposable directoryLock = LockDirectory(root);
+        await using SimulatedDevNetwork network = new(options.Select(static node => node.ClusterName).Distinct(), context.Clock);
+        using DevControlChannel control = new();
+        NodeRunnerHooks supervisor = new(
             nodes =>
             {
-                DevSites sites = new(nodes, network);
-                Publish(sites);
-                return DevWelcome.Lines(sites, root, context.Environment);
+                DevSiteController sites = new(nodes, network);
+                SaveManifest(sites);
+                return DevBanner.GetLines(sites, root, context.Environment);
             },
             (nodes, running) => control.ServeAsync(async (request, token) =>
             {
-                DevSites sites = new(nodes, network);
-                await sites.ApplyAsync(request, token);
+                DevSiteController sites = new(nodes, network);
+                await sites.ApplyFaultAsync(request, token);
                 // Publish the addresses again, because a restarted node gets new ports if the operating system assigns them.
-                Publish(sites);
-                return sites.Describe();
+                SaveManifest(sites);
+                return sites.RenderStatusTable();
             }, running));
-        return await NodeRunner.RunAsync(network.Connect(options), context, supervisor, readSettings: null, stop);
+        return await NodeRunner.RunAsync(network.StartProxies(options), context, supervisor, readSettings: null, stop);
 
-        void Publish(DevSites sites) =>
-            new DevManifest(control.Port, control.RunId, sites.Contexts(), size.Nodes, string.Join(',', size.Names)).Save(root);
+        void SaveManifest(DevSiteController sites) =>
+            new DevManifest(control.Port, control.RunId, sites.GetCliContexts(), topology.FirstSiteNodeCount, string.Join(
+                ',', topology.SiteNames)).Save(root);
     }
 
     /// <summary>
@@ -117,7 +122,7 @@ internal static class DevCommand
     /// Locks the directory against a second <c>regatta dev</c>. The nodes' own locks are not enough, because a node stopped with <c>regatta
     /// dev set</c> releases its lock.
     /// </summary>
-    private static IDisposable Lock(string root)
+    private static IDisposable LockDirectory(string root)
     {
         string path = Path.Combine(root, "dev.lock");
         try
@@ -132,29 +137,33 @@ internal static class DevCommand
         }
     }
 
-    private static NodeOptions Options(string root, int site, int node, DevTopology size, DevPorts ports, string level)
+    private static NodeOptions CreateNodeOptions(string root, int site, int node, DevTopology topology, DevPorts ports, string logLevel)
     {
-        string name = size.Sites > 1 ? $"{size.Names[site]}-node-{node}" : "";
+        string name = topology.SiteCount > 1 ? $"{topology.SiteNames[site]}-node-{node}" : "";
         string members = string.Join(
-            ',', Enumerable.Range(1, site == 0 ? size.Nodes : 1).Select(member => $"{member}={ports.PeerAddress(site, member)}"));
-        string leaders = string.Join(',', Enumerable.Range(1, size.Nodes).Select(member => ports.ReplicationUrl(0, member)));
-        KeyValuePair<string, string> ofSite = site == 0 ? new("tables.names", Table) : new("replication.leader-address", leaders);
+            ',', Enumerable.Range(1, site == 0 ? topology.FirstSiteNodeCount : 1)
+                .Select(member => $"{member}={ports.PeerAddress(site, member)}"));
+        string leaders =
+            string.Join(',', Enumerable.Range(1, topology.FirstSiteNodeCount).Select(member => ports.ReplicationUrl(0, member)));
+        KeyValuePair<string, string> roleSetting = site == 0
+            ? new("tables.names", DefaultTable)
+            : new("replication.leader-address", leaders);
         OptionsOutcome outcome = OptionCatalog.Apply(
             new NodeOptions { Role = site == 0 ? NodeRole.Leader : NodeRole.Follower },
             [
-                new("site-name", size.Names[site]),
+                new("site-name", topology.SiteNames[site]),
                 new("data-dir", Path.Combine(root, $"site-{site}", $"node-{node}")),
-                new("log-level", level),
+                new("log-level", logLevel),
                 new("node-name", name),
                 new("api.address", ports.ClientUrl(site, node)),
                 new("replication.address", ports.ReplicationUrl(site, node)),
                 new("rest.address", ports.RestUrl(site, node)),
-                new("etcd.listen", $"{ports.EtcdPort(site, node)}={Table}"),
+                new("etcd.listen", $"{ports.EtcdPort(site, node)}={DefaultTable}"),
                 new("raft.node-id", $"{node}"),
                 new("raft.address", ports.PeerAddress(site, node)),
                 new("raft.initial-members", members),
-                ofSite,
+                roleSetting,
             ]);
-        return outcome.Options ?? throw CommandException.Usage(string.Join("; ", outcome.Errors));
+        return outcome.Options ?? throw CommandException.UsageError(string.Join("; ", outcome.Errors));
     }
 }

@@ -15,73 +15,74 @@ namespace Regatta.Cli.Dev;
 /// </remarks>
 internal sealed class DevPorts
 {
-    public const int Default = 8443;
+    public const int DefaultBasePort = 8443;
 
-    private const int Replication = 1;
-    private const int Peers = 2;
-    private const int Rest = 3;
-    private const int Etcd = 4;
+    private const int ReplicationOffset = 1;
+    private const int PeerOffset = 2;
+    private const int RestOffset = 3;
+    private const int EtcdOffset = 4;
     private const int PortsPerNode = 5;
     private const int NodeStride = 10;
     private const int SiteStride = 100;
 
-    /// <summary>The port that etcd clients use by default.</summary>
-    private const int EtcdDefault = 2379;
+    private const int DefaultEtcdPort = 2379;
 
     // Search for free ports below the range that the system uses for outgoing connections (32768 and up on Linux).
-    private const int FirstProbed = 21_000;
-    private const int LastProbed = 32_000;
+    private const int FreePortSearchStart = 21_000;
+    private const int FreePortSearchEnd = 32_000;
 
-    private readonly int _base;
-    private readonly int _free;
-    private readonly int _etcd;
-    private readonly DevTopology _size;
+    private readonly int _basePort;
+    private readonly int _firstFreePort;
+    private readonly int _etcdBasePort;
+    private readonly DevTopology _topology;
 
-    private DevPorts(int basePort, int free, DevTopology size)
+    private DevPorts(int basePort, int firstFreePort, DevTopology topology)
     {
-        (_base, _free, _size) = (basePort, free, size);
-        _etcd = basePort + Etcd;
+        (_basePort, _firstFreePort, _topology) = (basePort, firstFreePort, topology);
+        _etcdBasePort = basePort + EtcdOffset;
         // Use etcd's default ports only if they are free, because a real etcd may be running on this machine.
-        if (basePort == Default && size.All.All(place => IsFree(EtcdDefault + Stride(place.Site, place.Node))))
-            _etcd = EtcdDefault;
+        if (basePort == DefaultBasePort && topology.AllNodes.All(id => IsFree(DefaultEtcdPort + GetNodeOffset(id.Site, id.Node))))
+            _etcdBasePort = DefaultEtcdPort;
     }
 
     /// <exception cref="CommandException">The base port is negative, or so high that a node's port would exceed 65535.</exception>
-    public static DevPorts From(int basePort, DevTopology size, string directory)
+    public static DevPorts Allocate(int basePort, DevTopology topology, string directory)
     {
-        int largest = 65535 - Etcd - (SiteStride * (size.Sites - 1)) - (size.Sites > 1 ? 0 : NodeStride * (size.Nodes - 1));
-        if (basePort < 0 || basePort > largest)
-            throw CommandException.Usage($"--base-port must be from 0 to {largest}, not {basePort}");
-        int known = size.Sites > 1 ? PortsPerNode * size.All.Count() : size.HasPeers ? size.Nodes : 0;
-        return new DevPorts(basePort, basePort > 0 || known == 0 ? 0 : FreeBlock(known, directory), size);
+        int maxBasePort = 65535 - EtcdOffset - (SiteStride * (topology.SiteCount - 1))
+            - (topology.SiteCount > 1 ? 0 : NodeStride * (topology.FirstSiteNodeCount - 1));
+        if (basePort < 0 || basePort > maxBasePort)
+            throw CommandException.UsageError($"--base-port must be from 0 to {maxBasePort}, not {basePort}");
+        int portCount = topology.SiteCount > 1 ? PortsPerNode * topology.AllNodes.Count()
+            : topology.IsFirstSiteMultiNode ? topology.FirstSiteNodeCount : 0;
+        return new DevPorts(basePort, basePort > 0 || portCount == 0 ? 0 : FindFreePortBlock(portCount, directory), topology);
     }
 
     /// <summary>Returns the URL at which a node serves clients.</summary>
     /// <param name="site">The index of the site, starting at 0.</param>
     /// <param name="node">The ID of the node, starting at 1.</param>
-    public string ClientUrl(int site, int node) => Url(Port(site, node, 0));
+    public string ClientUrl(int site, int node) => Url(GetPort(site, node, 0));
 
-    public string ReplicationUrl(int site, int node) => Url(Port(site, node, Replication));
+    public string ReplicationUrl(int site, int node) => Url(GetPort(site, node, ReplicationOffset));
 
-    public string RestUrl(int site, int node) => Url(Port(site, node, Rest));
+    public string RestUrl(int site, int node) => Url(GetPort(site, node, RestOffset));
 
     /// <summary>The node's port for the etcd API, or 0 to let the operating system choose one.</summary>
-    public int EtcdPort(int site, int node) => _base == 0 ? Port(site, node, Etcd) : _etcd + Stride(site, node);
+    public int EtcdPort(int site, int node) => _basePort == 0 ? GetPort(site, node, EtcdOffset) : _etcdBasePort + GetNodeOffset(site, node);
 
-    public string PeerAddress(int site, int node) => $"{IPAddress.Loopback}:{Port(site, node, Peers)}";
+    public string PeerAddress(int site, int node) => $"{IPAddress.Loopback}:{GetPort(site, node, PeerOffset)}";
 
     private static string Url(int port) => $"http://{IPAddress.Loopback}:{port}";
 
-    private int Port(int site, int node, int service)
+    private int GetPort(int site, int node, int service)
     {
-        if (_base > 0)
-            return _base + Stride(site, node) + service;
-        if (_size.Sites > 1)
-            return _free + (PortsPerNode * _size.All.TakeWhile(place => place != (site, node)).Count()) + service;
-        return service == Peers && _size.HasPeers ? _free + node - 1 : 0;
+        if (_basePort > 0)
+            return _basePort + GetNodeOffset(site, node) + service;
+        if (_topology.SiteCount > 1)
+            return _firstFreePort + (PortsPerNode * _topology.AllNodes.TakeWhile(id => id != (site, node)).Count()) + service;
+        return service == PeerOffset && _topology.IsFirstSiteMultiNode ? _firstFreePort + node - 1 : 0;
     }
 
-    private static int Stride(int site, int node) => (SiteStride * site) + (NodeStride * (node - 1));
+    private static int GetNodeOffset(int site, int node) => (SiteStride * site) + (NodeStride * (node - 1));
 
     /// <summary>
     /// Finds a block of consecutive free ports and returns its first port. The ports are not reserved, so a node fails to listen if another
@@ -91,18 +92,18 @@ internal sealed class DevPorts
     /// The search starts at a hash of the data directory's path. Concurrent runs therefore search different ranges, and a restart usually
     /// gets the same ports.
     /// </remarks>
-    private static int FreeBlock(int count, string directory)
+    private static int FindFreePortBlock(int count, string directory)
     {
-        int blocks = (LastProbed - FirstProbed) / count;
+        int blocks = (FreePortSearchEnd - FreePortSearchStart) / count;
         int start = BitConverter.ToUInt16(SHA256.HashData(Encoding.UTF8.GetBytes(directory))) % blocks;
         for (int i = 0; i < blocks; i++)
         {
-            int first = FirstProbed + ((start + i) % blocks * count);
+            int first = FreePortSearchStart + ((start + i) % blocks * count);
             if (Enumerable.Range(first, count).All(IsFree))
                 return first;
         }
         throw new CommandException(
-            ExitCode.Failed, $"cannot find {count} consecutive free ports between {FirstProbed} and {LastProbed}",
+            ExitCode.Failed, $"cannot find {count} consecutive free ports between {FreePortSearchStart} and {FreePortSearchEnd}",
             "choose the ports with --base-port");
     }
 

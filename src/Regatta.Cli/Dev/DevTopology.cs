@@ -4,22 +4,22 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Dev;
 
 /// <summary>The sites and nodes that <c>regatta dev</c> runs.</summary>
-/// <param name="Nodes">Number of nodes in the first site; every other site has one.</param>
-/// <param name="Names">The names of the sites. The first starts as the leader site.</param>
-internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
+/// <param name="FirstSiteNodeCount">Number of nodes in the first site; every other site has one.</param>
+/// <param name="SiteNames">The names of the sites. The first starts as the leader site.</param>
+internal sealed record DevTopology(int FirstSiteNodeCount, IReadOnlyList<string> SiteNames)
 {
     private const int MaxSites = 10;
 
-    public int Sites => Names.Count;
+    public int SiteCount => SiteNames.Count;
 
     /// <summary>Whether the first site has more than one node. The other sites always have exactly one.</summary>
-    public bool HasPeers => Nodes > 1;
+    public bool IsFirstSiteMultiNode => FirstSiteNodeCount > 1;
 
     /// <summary>The zero-based site index and the node ID of every node.</summary>
-    public IEnumerable<(int Site, int Node)> All =>
+    public IEnumerable<(int Site, int Node)> AllNodes =>
         [
-            .. Enumerable.Range(1, Nodes).Select(static node => (0, node)),
-            .. Enumerable.Range(1, Sites - 1).Select(static site => (site, 1)),
+            .. Enumerable.Range(1, FirstSiteNodeCount).Select(static node => (0, node)),
+            .. Enumerable.Range(1, SiteCount - 1).Select(static site => (site, 1)),
         ];
 
     /// <summary>Parses the values of --nodes and --sites.</summary>
@@ -28,23 +28,23 @@ internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
     public static DevTopology Parse(int nodes, string sites)
     {
         if (nodes is not (1 or 3 or 5))
-            throw CommandException.Usage($"--nodes must be 1, 3 or 5, not {nodes}");
+            throw CommandException.UsageError($"--nodes must be 1, 3 or 5, not {nodes}");
         if (int.TryParse(sites, out int count))
             return count is >= 1 and <= MaxSites
                 ? new DevTopology(nodes, [.. Enumerable.Range(0, count).Select(static site => $"site-{site}")])
-                : throw CommandException.Usage($"--sites must be from 1 to {MaxSites}, not {count}");
+                : throw CommandException.UsageError($"--sites must be from 1 to {MaxSites}, not {count}");
         string[] names = CommaList.Split(sites);
         if (names.Length is 0 or > MaxSites)
-            throw CommandException.Usage($"--sites must list 1 to {MaxSites} names, not {names.Length}");
+            throw CommandException.UsageError($"--sites must list 1 to {MaxSites} names, not {names.Length}");
         if (names.Distinct().Count() != names.Length)
-            throw CommandException.Usage($"--sites must list different names, but '{sites}' repeats one");
-        if (names.FirstOrDefault(static name => !IsName(name)) is { } invalid)
-            throw CommandException.Usage(
+            throw CommandException.UsageError($"--sites must list different names, but '{sites}' repeats one");
+        if (names.FirstOrDefault(static name => !IsValidName(name)) is { } invalid)
+            throw CommandException.UsageError(
                 $"--sites: '{invalid}' is not a valid site name",
                 "start with a letter, and use only letters, digits and dashes; for example, --sites eu,us,asia");
         return new DevTopology(nodes, names);
     }
 
-    private static bool IsName(string name) =>
+    private static bool IsValidName(string name) =>
         char.IsAsciiLetter(name[0]) && name.All(static c => char.IsAsciiLetterOrDigit(c) || c == '-');
 }

@@ -16,18 +16,18 @@ internal sealed class LoopbackListener : IDisposable
     /// <param name="serve">Handles one connection, which is closed afterwards. A network error ends only that connection.</param>
     public async Task ServeAsync(Func<Stream, CancellationToken, Task> serve, CancellationToken stop)
     {
-        List<Task> open = [];
+        List<Task> connections = [];
         try
         {
             while (true)
             {
-                open.Add(ServeAsync(await _listener.AcceptSocketAsync(stop), serve, stop));
-                open.RemoveAll(static connection => connection.IsCompletedSuccessfully);
+                connections.Add(ServeAsync(await _listener.AcceptSocketAsync(stop), serve, stop));
+                connections.RemoveAll(static connection => connection.IsCompletedSuccessfully);
             }
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
-            await Task.WhenAll(open);
+            await Task.WhenAll(connections);
         }
     }
 

@@ -14,16 +14,16 @@ internal static class DiffText
     private const int ContextLines = 3;
 
     /// <summary>Values with more lines are not diffed, because a diff takes quadratic time at worst.</summary>
-    private const int MaxLines = 10_000;
+    private const int MaxDiffableLines = 10_000;
 
-    public static string Of(KeyFolder folder, IEnumerable<Change> changes, bool withValues, bool withColors)
+    public static string Format(KeyFolder folder, IEnumerable<KeyDiff> changes, bool withValues, bool withColors)
     {
         StringBuilder text = new();
-        foreach (Change change in changes)
+        foreach (KeyDiff change in changes)
         {
             char kind = change.Kind switch { ChangeKind.Create => '+', ChangeKind.Delete => '-', _ => '~' };
-            Append("", kind, EscapedText.Of(folder.FullKey(change.Key).Span));
-            foreach ((char sign, string line) in withValues ? Lines(change) : [])
+            Append("", kind, ByteEscaping.Escape(folder.FullKey(change.Key).Span));
+            foreach ((char sign, string line) in withValues ? DiffValues(change) : [])
                 Append("    ", sign, line);
         }
 
@@ -36,16 +36,16 @@ internal static class DiffText
         }
     }
 
-    private static IEnumerable<(char Sign, string Line)> Lines(Change change)
+    private static IEnumerable<(char Sign, string Line)> DiffValues(KeyDiff change)
     {
-        if (IsText(change.Old) && IsText(change.New))
-            return TextLines(change.Old?.ToStringUtf8() ?? "", change.New?.ToStringUtf8() ?? "");
-        (char Sign, ByteString? Value)[] sides = [('-', change.Old), ('+', change.New)];
+        if (IsText(change.OldValue) && IsText(change.NewValue))
+            return DiffLines(change.OldValue?.ToStringUtf8() ?? "", change.NewValue?.ToStringUtf8() ?? "");
+        (char Sign, ByteString? Value)[] sides = [('-', change.OldValue), ('+', change.NewValue)];
         return sides.Where(static side => side.Value is not null)
             .Select(static side => (side.Sign, $"({side.Value!.Length} {(side.Value.Length == 1 ? "byte" : "bytes")}, not shown)"));
     }
 
-    private static IEnumerable<(char Sign, string Line)> TextLines(string before, string after)
+    private static IEnumerable<(char Sign, string Line)> DiffLines(string before, string after)
     {
         List<DiffPiece> lines =
             InlineDiffBuilder.Diff(before, after, ignoreWhiteSpace: false, ignoreCase: false, LineEndingsPreservingChunker.Instance).Lines;
@@ -60,7 +60,7 @@ internal static class DiffText
         {
             char sign = lines[i].Type switch { ChangeType.Inserted => '+', ChangeType.Deleted => '-', _ => ' ' };
             if (isShown[i])
-                yield return (sign, EscapedText.ForTerminal(Encoding.UTF8.GetBytes(lines[i].Text.TrimEnd('\n'))));
+                yield return (sign, ByteEscaping.EscapeForTerminal(Encoding.UTF8.GetBytes(lines[i].Text.TrimEnd('\n'))));
             else if (i == 0 || isShown[i - 1])
                 yield return (' ', "...");
         }
@@ -70,5 +70,5 @@ internal static class DiffText
     }
 
     private static bool IsText(ByteString? value) =>
-        value is null || (Utf8.IsValid(value.Span) && !value.Span.Contains((byte)0) && value.Span.CountAny("\r\n"u8) <= MaxLines);
+        value is null || (Utf8.IsValid(value.Span) && !value.Span.Contains((byte)0) && value.Span.CountAny("\r\n"u8) <= MaxDiffableLines);
 }

@@ -16,19 +16,19 @@ internal sealed class IgnoreRules(string root)
     private static readonly Rule[] Defaults = Parse([".env", ".env.*"], "", "the default rules");
 
     /// <summary>Caches the rules by folder path, which is empty or ends with a slash. The value is null for an ignored folder.</summary>
-    private readonly Dictionary<string, Rule[]?> _rules = [];
+    private readonly Dictionary<string, Rule[]?> _rulesByFolder = [];
 
     /// <summary>Whether the file or directory is ignored.</summary>
     /// <param name="path">The slash-separated path, relative to the root. It need not exist.</param>
     /// <exception cref="CommandException">An ignore file is malformed.</exception>
-    public bool Ignores(string path, bool isDirectory)
+    public bool IsIgnored(string path, bool isDirectory)
     {
-        int name = path.LastIndexOf('/') + 1;
+        int nameStart = path.LastIndexOf('/') + 1;
         // Always ignore .git. In a CI checkout it holds credentials, which a pull request could otherwise expose by changing the ignore
         // rules.
-        return KeyPaths.IsGit(path[name..]) || path[name..].Equals(FileName, StringComparison.OrdinalIgnoreCase)
-            || RulesIn(path[..name]) is not { } rules
-            || Array.FindLast(rules, rule => rule.Pattern.Matches(path[rule.Folder.Length..], isDirectory)) is { Includes: false };
+        return KeyFilePathMapper.IsGitDirectoryName(path[nameStart..])
+            || path[nameStart..].Equals(FileName, StringComparison.OrdinalIgnoreCase) || GetRules(path[..nameStart]) is not { } rules
+            || Array.FindLast(rules, rule => rule.Pattern.Matches(path[rule.Folder.Length..], isDirectory)) is { IsNegated: false };
     }
 
     private static Rule[] Parse(string[] lines, string folder, string file) =>
@@ -36,20 +36,20 @@ internal sealed class IgnoreRules(string root)
         .. from line in lines.Index()
            let text = line.Item.EndsWith("\\ ", StringComparison.Ordinal) ? line.Item : line.Item.TrimEnd(' ')
            where text is [not '#', ..]
-           let includes = text[0] == '!'
-           select new Rule(folder, new PathPattern(includes ? text[1..] : text, $"{file}, line {line.Index + 1}"), includes),
+           let isNegated = text[0] == '!'
+           select new Rule(folder, new GitignorePattern(isNegated ? text[1..] : text, $"{file}, line {line.Index + 1}"), isNegated),
     ];
 
-    private Rule[]? RulesIn(string folder)
+    private Rule[]? GetRules(string folder)
     {
-        if (_rules.TryGetValue(folder, out Rule[]? known))
-            return known;
-        if (_rules.Count >= MaxCachedFolders)
-            _rules.Clear();
+        if (_rulesByFolder.TryGetValue(folder, out Rule[]? cached))
+            return cached;
+        if (_rulesByFolder.Count >= MaxCachedFolders)
+            _rulesByFolder.Clear();
         Rule[]? inherited = folder.Length == 0 ? Defaults
-            : Ignores(folder[..^1], isDirectory: true) ? null
-            : RulesIn(folder[..(folder[..^1].LastIndexOf('/') + 1)]);
-        return _rules[folder] = inherited is null ? null : [.. inherited, .. Read(folder)];
+            : IsIgnored(folder[..^1], isDirectory: true) ? null
+            : GetRules(folder[..(folder[..^1].LastIndexOf('/') + 1)]);
+        return _rulesByFolder[folder] = inherited is null ? null : [.. inherited, .. Read(folder)];
     }
 
     private Rule[] Read(string folder)
@@ -58,10 +58,11 @@ internal sealed class IgnoreRules(string root)
         if (!File.Exists(file))
             return [];
         if (new FileInfo(file).LinkTarget is not null || FileSystem.IsSpecial(file))
-            throw CommandException.Usage(
-                $"{FileTree.Printable(file)} is a symbolic link or a special file", "replace it with a regular file containing the rules");
+            throw CommandException.UsageError(
+                $"{KeyFileTree.EscapeForDisplay(file)} is a symbolic link or a special file",
+                "replace it with a regular file containing the rules");
         return Parse(File.ReadAllLines(file), folder, file);
     }
 
-    private sealed record Rule(string Folder, PathPattern Pattern, bool Includes);
+    private sealed record Rule(string Folder, GitignorePattern Pattern, bool IsNegated);
 }

@@ -7,27 +7,27 @@ namespace Regatta.Cli.Files;
 internal static class RealPath
 {
     /// <summary>The maximum number of symbolic links to follow, the same as on Linux.</summary>
-    private const int MostLinks = 40;
+    private const int MaxLinks = 40;
 
     /// <returns>A full path that contains no link; null if the path does not exist, or its links form a loop.</returns>
-    public static string? Of(string path)
+    public static string? Resolve(string path)
     {
-        int links = 0;
+        int linkCount = 0;
         return Walk("", Path.GetFullPath(path));
 
-        string? Walk(string directory, string route)
+        string? Walk(string directory, string subpath)
         {
-            string root = Path.GetPathRoot(route) ?? "";
-            string? reached = root.Length > 0 ? root : directory;
-            foreach (string name in route[root.Length..].Split(['/', Path.DirectorySeparatorChar], StringSplitOptions.RemoveEmptyEntries))
+            string root = Path.GetPathRoot(subpath) ?? "";
+            string? current = root.Length > 0 ? root : directory;
+            foreach (string name in subpath[root.Length..].Split(['/', Path.DirectorySeparatorChar], StringSplitOptions.RemoveEmptyEntries))
             {
-                FileInfo next = new(Path.Join(reached, name));
-                reached = next.LinkTarget is not { } target ? next.FullName : ++links <= MostLinks ? Walk(reached, target) : null;
-                if (!Path.Exists(reached))
+                FileInfo next = new(Path.Join(current, name));
+                current = next.LinkTarget is not { } target ? next.FullName : ++linkCount <= MaxLinks ? Walk(current, target) : null;
+                if (!Path.Exists(current))
                     return null;
             }
 
-            return reached;
+            return current;
         }
     }
 }

@@ -28,7 +28,7 @@ internal sealed record SyncState(string Table, string Prefix, ulong Revision, st
         catch (Exception e) when (e is JsonException or FormatException or FileNotFoundException or DirectoryNotFoundException)
         {
             throw new CommandException(
-                ExitCode.Failed, $"cannot read the sync state file {path}: {JsonErrors.Describe(e)}",
+                ExitCode.Failed, $"cannot read the sync state file {path}: {JsonErrorFormatter.Describe(e)}",
                 $"delete the directory {syncedDirectory}, and run `regatta sync` again to recreate it");
         }
     }

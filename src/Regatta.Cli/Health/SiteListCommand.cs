@@ -12,9 +12,9 @@ namespace Regatta.Cli.Health;
 /// </summary>
 internal static class SiteListCommand
 {
-    private const int MostSites = 30;
+    private const int MaxSitesShown = 30;
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string?> names = new("SITES", "Only these sites: names, or prefixes followed by *, separated by commas.")
         {
@@ -23,20 +23,21 @@ internal static class SiteListCommand
         Flag problems = new("--problems", "List only sites whose state is not ok.");
         Flag all = new("--all", "List every site, even if they do not fit on one screen.");
         Command command = new("list", "List the sites, each below its relay. Sites with problems come first.") { names, problems, all };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
-            StatusView view = new(await run.Client.Site.HealthAsync(token), new NextSteps(run.Hints));
+            HealthStatusView view = new(await run.Client.Site.HealthAsync(token), new HealthAdvisor(run.Hints));
             string[] patterns = CommaList.Split(run.Get(names) ?? "*");
-            SiteView[] named = [.. view.Sites.Where(site => patterns.Any(pattern => Matches(pattern, site.Report.Name)))];
-            if (named.Length == 0)
+            SiteStatusView[] matchingSites = [.. view.Sites.Where(site => patterns.Any(pattern => Matches(pattern, site.Report.Name)))];
+            if (matchingSites.Length == 0)
                 throw new CommandException(
                     ExitCode.Failed, $"no known site matches '{run.Get(names)}'", "run `regatta site list --all` to see the site names");
-            SiteView[] sites = [.. named.Where(site => !run.Get(problems) || site.Worst is not null)];
-            SiteTable table = new(view.Tree, run.Context.Clock.GetUtcNow());
-            if (run.Format(OutputFormat.Table) == OutputFormat.Table)
-                await run.Context.PrintAsync(output => table.Write(output, sites, run.Get(all) ? sites.Length : MostSites));
+            SiteStatusView[] sites = [.. matchingSites.Where(site => !run.Get(problems) || site.WorstFinding is not null)];
+            SiteListPrinter table = new(view.Tree, run.Context.Clock.GetUtcNow());
+            if (run.GetFormat(OutputFormat.Table) == OutputFormat.Table)
+                await run.Context.PrintAsync(output => table.Write(output, sites, run.Get(all) ? sites.Length : MaxSitesShown));
             else
-                await run.PrintRowsAsync(StatusRecords.SiteColumns, sites.Select(site => StatusRecords.Row(site, view.Tree)));
+                await run.PrintRowsAsync(
+                    MachineReadableStatus.SiteColumns, sites.Select(site => MachineReadableStatus.ToRow(site, view.Tree)));
         });
     }
 

@@ -10,11 +10,11 @@ using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 namespace Regatta.Cli.Health;
 
 /// <summary><c>regatta status</c>: says whether all sites are healthy, and what to do if they are not.</summary>
-internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsAll, string[] sites)
+internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor, bool showAll, string[] sites)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Flag all = new("--all", "List every problem, site and table, even if they do not fit on one screen.");
         ValueOption<string?> wait = new("--wait", "DURATION", "Wait up to this long for everything to be healthy, then print the status.");
@@ -31,29 +31,29 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         {
             all, sites, wait, watch, bundle,
         };
-        return common.Runs(common.Connected(command), async (run, token) =>
+        return common.SetAction(common.WithClientOptions(command), async (run, token) =>
         {
-            StatusCommand status = new(run, new NextSteps(run.Hints), run.Get(all), CommaList.Split(run.Get(sites) ?? ""));
+            StatusCommand status = new(run, new HealthAdvisor(run.Hints), run.Get(all), CommaList.Split(run.Get(sites) ?? ""));
             if (run.Get(watch) && run.Get(wait) is not null)
-                throw CommandException.Usage("--wait and --watch cannot be combined", "use one of them");
-            TimeSpan timeout = run.Get(wait) is { } limit ? Duration.Parse(limit, "--wait") : TimeSpan.Zero;
+                throw CommandException.UsageError("--wait and --watch cannot be combined", "use one of them");
+            TimeSpan timeout = run.Get(wait) is { } limit ? DurationArgument.Parse(limit, "--wait") : TimeSpan.Zero;
             if (run.Get(bundle) is { } path)
-                await StatusBundle.WriteAsync(run, path, token);
-            return run.Get(watch) ? await status.WatchAsync(token) : await status.CheckAsync(timeout, token);
+                await DiagnosticsZipWriter.WriteAsync(run, path, token);
+            return run.Get(watch) ? await status.RefreshRepeatedlyAsync(token) : await status.CheckHealthAsync(timeout, token);
         });
     }
 
-    private static bool IsUnanswered(RegattaException e) => e.Kind is FailureKind.Unreachable or FailureKind.TimedOut;
+    private static bool IsUnavailable(RegattaException e) => e.Kind is FailureKind.Unreachable or FailureKind.TimedOut;
 
     /// <summary>
     /// Returns true if the health check found a problem that might go away if we wait. That is any problem except a missing permission.
     /// </summary>
-    private static bool CanImprove(HealthResponse health) =>
-        health.Sites.SelectMany(static site => site.Findings).Any(static one => one.Kind != HealthFinding.Types.Kind.NotPermitted);
+    private static bool HasTransientFindings(HealthResponse health) =>
+        health.Sites.SelectMany(static site => site.Findings).Any(static finding => finding.Kind != HealthFinding.Types.Kind.NotPermitted);
 
-    private async Task<int> CheckAsync(TimeSpan patience, CancellationToken token)
+    private async Task<int> CheckHealthAsync(TimeSpan timeout, CancellationToken token)
     {
-        HealthResponse health = await WaitAsync(patience, token);
+        HealthResponse health = await WaitUntilHealthyAsync(timeout, token);
         await PrintAsync(health);
         return health.Verdict switch
         {
@@ -63,19 +63,19 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         };
     }
 
-    private async Task<HealthResponse> WaitAsync(TimeSpan patience, CancellationToken token)
+    private async Task<HealthResponse> WaitUntilHealthyAsync(TimeSpan timeout, CancellationToken token)
     {
         TimeProvider clock = run.Context.Clock;
-        long began = clock.GetTimestamp();
+        long startedAt = clock.GetTimestamp();
         while (true)
         {
             try
             {
                 HealthResponse health = await run.Client.Site.HealthAsync(sites, token);
-                if (!CanImprove(health) || clock.GetElapsedTime(began) >= patience)
+                if (!HasTransientFindings(health) || clock.GetElapsedTime(startedAt) >= timeout)
                     return health;
             }
-            catch (RegattaException e) when (IsUnanswered(e) && clock.GetElapsedTime(began) < patience)
+            catch (RegattaException e) when (IsUnavailable(e) && clock.GetElapsedTime(startedAt) < timeout)
             {
                 // No node answered. Try again, because the nodes may still be starting.
             }
@@ -84,9 +84,9 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         }
     }
 
-    private async Task<int> WatchAsync(CancellationToken token)
+    private async Task<int> RefreshRepeatedlyAsync(CancellationToken token)
     {
-        await run.RepeatAsync(ShowAsync, token);
+        await run.RepeatUntilInterruptedAsync(ShowAsync, token);
         return ExitCode.Ok;
 
         async Task ShowAsync()
@@ -97,7 +97,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
                 await run.ClearScreenAsync();
                 await PrintAsync(health);
             }
-            catch (RegattaException e) when (IsUnanswered(e))
+            catch (RegattaException e) when (IsUnavailable(e))
             {
                 // Clear the previous status from the screen, because it may no longer be true.
                 await run.ClearScreenAsync();
@@ -110,13 +110,13 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
     {
         foreach (string warning in health.Warnings)
             run.Warn(warning);
-        StatusView view = new(health, steps);
-        return run.Format(OutputFormat.Table) switch
+        HealthStatusView view = new(health, advisor);
+        return run.GetFormat(OutputFormat.Table) switch
         {
             OutputFormat.Table => run.Context.PrintAsync(
-                output => new StatusScreen(view, output, showsAll, run.Context.Clock.GetUtcNow()).Write()),
-            OutputFormat.Simple => run.Context.PrintAsync(output => StatusRecords.WriteLines(view, output)),
-            _ => run.PrintFieldsAsync(StatusRecords.Document(view)),
+                output => new StatusScreen(view, output, showAll, run.Context.Clock.GetUtcNow()).Write()),
+            OutputFormat.Simple => run.Context.PrintAsync(output => MachineReadableStatus.WriteLines(view, output)),
+            _ => run.PrintFieldsAsync(MachineReadableStatus.ToJsonFields(view)),
         };
     }
 }

@@ -9,80 +9,84 @@ namespace Regatta.Cli.Health;
 /// <summary>
 /// The human-readable output of <c>regatta status</c>. Long lists show only their worst entries, so that the output fits on one screen.
 /// </summary>
-internal sealed class StatusScreen(StatusView view, OutputSink output, bool showsAll, DateTimeOffset now)
+internal sealed class StatusScreen(HealthStatusView view, BufferedOutput output, bool showAll, DateTimeOffset now)
 {
-    private const int MostProblems = 5;
-    private const int MostUnchecked = 2;
-    private const int MostSites = 8;
-    private const int MostTables = 5;
-    private const string Unknown = "?";
+    private const int MaxProblemsShown = 5;
+    private const int MaxSkippedChecksShown = 2;
+    private const int MaxSitesShown = 8;
+    private const int MaxTablesShown = 5;
+    private const string UnknownCell = "?";
 
     public void Write()
     {
-        FindingView[] problems = [.. view.Findings.Where(static one => one.IsProblem)];
+        HealthFindingView[] problems = [.. view.Findings.Where(static finding => finding.IsProblem)];
         HealthResponse health = view.Health;
         output.WriteLine(health.Verdict switch
         {
-            Verdict.Healthy => $"Healthy: {Amounts.Count(health.Sites.Count, "site")}, "
-                + $"{Amounts.Count(health.Sites.Sum(static site => site.Nodes), "node")}, {Amounts.Count(health.Tables.Count, "table")}.",
-            Verdict.Unhealthy => $"Unhealthy: {Amounts.Count(problems.Length, "problem")}.",
+            Verdict.Healthy => $"Healthy: {UnitFormatter.FormatCount(health.Sites.Count, "site")}, "
+                + $"{UnitFormatter.FormatCount(health.Sites.Sum(static site => site.Nodes), "node")}, "
+                + $"{UnitFormatter.FormatCount(health.Tables.Count, "table")}.",
+            Verdict.Unhealthy => $"Unhealthy: {UnitFormatter.FormatCount(problems.Length, "problem")}.",
             _ => "Unknown: no problem was found, but not everything could be checked.",
         });
-        WriteFindings("PROBLEMS", problems, MostProblems);
-        WriteFindings("NOT CHECKED", [.. view.Findings.Where(static one => !one.IsProblem)], MostUnchecked);
+        WriteFindings("PROBLEMS", problems, MaxProblemsShown);
+        WriteFindings("NOT CHECKED", [.. view.Findings.Where(static finding => !finding.IsProblem)], MaxSkippedChecksShown);
         output.WriteLine("");
-        new SiteTable(view.Tree, now).Write(output, view.Sites, showsAll ? view.Sites.Count : MostSites);
-        WriteTable(["node", "raft address", "state", "leads"], health.Nodes.Select(Row), health.Nodes.Count);
-        WriteTable(["table", "state", "revision", "size", "leader", "staleness"], WorstFirst(health.Tables).Select(Row), MostTables);
+        new SiteListPrinter(view.Tree, now).Write(output, view.Sites, showAll ? view.Sites.Count : MaxSitesShown);
+        WriteTable(["node", "raft address", "state", "leads"], health.Nodes.Select(ToRow), health.Nodes.Count);
+        WriteTable(
+            ["table", "state", "revision", "size", "leader", "staleness"], SortWorstFirst(health.Tables).Select(ToRow), MaxTablesShown);
     }
 
     /// <summary>Sorts the least healthy tables first, comparing staleness in whole seconds. Ties go to the larger table.</summary>
-    private static IEnumerable<TableHealth> WorstFirst(IEnumerable<TableHealth> tables) => tables.OrderByDescending(static table =>
+    private static IEnumerable<TableHealth> SortWorstFirst(IEnumerable<TableHealth> tables) => tables.OrderByDescending(static table =>
         (table.Fault.Length > 0, table.Leader == 0, table.Following is { State: not Following.Types.State.Following },
             table.Following?.StalenessMs / 1000, table.DbBytes));
 
-    private static object?[] Row(TableHealth table) =>
+    private static object?[] ToRow(TableHealth table) =>
     [
-        table.Name, StateWords.Of(table), table.HasRevision ? table.Revision : Unknown,
-        table.HasDbBytes ? Amounts.Bytes(table.DbBytes) : Unknown, table.Leader > 0 ? table.Leader : null,
-        table.Following is not { } following ? null : following.HasStalenessMs ? Amounts.Age(following.StalenessMs) : Unknown,
+        table.Name, StateNames.Of(table), table.HasRevision ? table.Revision : UnknownCell,
+        table.HasDbBytes ? UnitFormatter.FormatBytes(table.DbBytes) : UnknownCell, table.Leader > 0 ? table.Leader : null,
+        table.Following is not { } following ? null
+        : following.HasStalenessMs ? UnitFormatter.FormatDuration(following.StalenessMs) : UnknownCell,
     ];
 
     // A site's only node has no peers, so it does not use its Raft address.
-    private object?[] Row(SiteNode node) =>
+    private object?[] ToRow(SiteNode node) =>
     [
         node.NodeId, node.Address.Length > 0 && view.Health.Nodes.Count > 1 ? node.Address : null, view.StateOf(node),
-        view.TablesLedBy(node),
+        view.CountTablesLedBy(node),
     ];
 
-    private void WriteFindings(string heading, FindingView[] findings, int most) => WriteSection(findings, most, shown =>
+    private void WriteFindings(string heading, HealthFindingView[] findings, int limit) => WriteSection(findings, limit, shown =>
     {
         output.WriteLine(heading);
-        foreach (FindingView one in shown)
+        foreach (HealthFindingView finding in shown)
         {
-            string since = one is { Finding.Kind: HealthFinding.Types.Kind.SiteSilent, Site.HasAgeMs: true }
-                ? $" (last report {Amounts.Age(one.Site.AgeMs)} ago)"
+            string reportAge = finding is { Finding.Kind: HealthFinding.Types.Kind.SiteSilent, Site.HasAgeMs: true }
+                ? $" (last report {UnitFormatter.FormatDuration(finding.Site.AgeMs)} ago)"
                 : "";
-            WriteEscaped($"* {one.Site.Name}: {one.Message}{since}");
-            if (!ReferenceEquals(one.Site, view.Health.Sites[0]) && one.Message.Contains("regatta ", StringComparison.OrdinalIgnoreCase))
+            WriteEscaped($"* {finding.Site.Name}: {finding.Message}{reportAge}");
+            if (!ReferenceEquals(finding.Site, view.Health.Sites[0])
+                && finding.Message.Contains("regatta ", StringComparison.OrdinalIgnoreCase))
                 output.WriteLine("  That site wrote the line above. Check its command before you run it.");
-            WriteEscaped($"  {one.Next.Advice}: {one.Next.Command}");
+            WriteEscaped($"  {finding.NextStep.Advice}: {finding.NextStep.Command}");
         }
     });
 
-    private void WriteTable(string[] columns, IEnumerable<object?[]> rows, int most) =>
-        WriteSection(rows.ToArray(), most, shown => Records.Write(output, OutputFormat.Table, columns, shown));
+    private void WriteTable(string[] columns, IEnumerable<object?[]> rows, int limit) =>
+        WriteSection(rows.ToArray(), limit, shown => ResultPrinter.Write(output, OutputFormat.Table, columns, shown));
 
-    private void WriteSection<T>(T[] entries, int most, Action<T[]> write)
+    private void WriteSection<T>(T[] entries, int limit, Action<T[]> write)
     {
         if (entries.Length == 0)
             return;
-        int count = showsAll ? entries.Length : Math.Min(most, entries.Length);
+        int count = showAll ? entries.Length : Math.Min(limit, entries.Length);
         output.WriteLine("");
         write(entries[..count]);
         if (count < entries.Length)
             output.WriteLine($"... and {entries.Length - count} more (--all lists them)");
     }
 
-    private void WriteEscaped(string line) => output.WriteLine(EscapedText.Of(Encoding.UTF8.GetBytes(line)));
+    private void WriteEscaped(string line) => output.WriteLine(ByteEscaping.Escape(Encoding.UTF8.GetBytes(line)));
 }

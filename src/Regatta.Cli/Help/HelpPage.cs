@@ -6,80 +6,90 @@ using Regatta.Cli.Input;
 namespace Regatta.Cli.Help;
 
 /// <summary>Prints the help of a command for <c>--help</c> and <c>--help-all</c>.</summary>
-/// <param name="connection">The connection options that most commands share. <c>--help</c> lists their names without descriptions.</param>
-internal sealed class HelpPage(IReadOnlyList<Option> connection, bool showsAll) : SynchronousCommandLineAction
+/// <param name="connectionOptions">
+/// The connection options that most commands share. <c>--help</c> lists their names without descriptions.
+/// </param>
+internal sealed class HelpPage(IReadOnlyList<Option> connectionOptions, bool showAll) : SynchronousCommandLineAction
 {
     public override bool ClearsParseErrors => true;
 
-    public static void AddTo(RootCommand root, IReadOnlyList<Option> connection)
+    public static void AddTo(RootCommand root, IReadOnlyList<Option> connectionOptions)
     {
-        root.Options.OfType<HelpOption>().Single().Action = new HelpPage(connection, showsAll: false);
-        root.Add(new HelpOption("--help-all") { Action = new HelpPage(connection, showsAll: true) });
+        root.Options.OfType<HelpOption>().Single().Action = new HelpPage(connectionOptions, showAll: false);
+        root.Add(new HelpOption("--help-all") { Action = new HelpPage(connectionOptions, showAll: true) });
     }
 
     public override int Invoke(ParseResult parseResult)
     {
         Command command = parseResult.CommandResult.Command;
-        HelpWriter page = new(parseResult.InvocationConfiguration.Output);
-        page.Paragraph(command.Description!);
+        HelpWriter writer = new(parseResult.InvocationConfiguration.Output);
+        writer.WriteParagraph(command.Description!);
         if (command is RootCommand)
-            WriteOverview(command, page);
+            WriteOverview(command, writer);
         else
-            WriteCommand(command, page);
+            WriteCommand(command, writer);
         return 0;
     }
 
-    private void WriteOverview(Command root, HelpWriter page)
+    private void WriteOverview(Command root, HelpWriter writer)
     {
-        Dictionary<string, Command> commands = root.Flatten().ToDictionary(CommandIndex.PathOf);
-        page.Paragraph("Usage: regatta COMMAND [options]\n");
-        foreach ((string task, CommandIndex.Entry[] entries) in CommandIndex.Groups)
+        Dictionary<string, Command> commands = root.Flatten().ToDictionary(CommandHelpIndex.GetPath);
+        writer.WriteParagraph("Usage: regatta COMMAND [options]\n");
+        foreach ((string task, CommandHelpIndex.CommandHelpEntry[] entries) in CommandHelpIndex.Groups)
         {
-            page.Paragraph(task + ":");
-            page.Rows(entries.Where(IsListed).Select(static entry => (entry.Path, entry.Summary)), nameWidth: showsAll ? 19 : 10);
+            writer.WriteParagraph(task + ":");
+            writer.WriteRows(
+                entries.Where(IsListed).Select(static entry => (entry.CommandPath, entry.Summary)), nameWidth: showAll ? 19 : 10);
         }
-        page.Paragraph("\nSee also: regatta COMMAND --help, regatta --help-all, regatta --version");
+        writer.WriteParagraph("\nSee also: regatta COMMAND --help, regatta --help-all, regatta --version");
 
-        bool IsListed(CommandIndex.Entry entry) => commands.TryGetValue(entry.Path, out Command? command)
-            && (showsAll ? command.Action is not null : root.Subcommands.Contains(command));
+        bool IsListed(CommandHelpIndex.CommandHelpEntry entry) => commands.TryGetValue(entry.CommandPath, out Command? command)
+            && (showAll ? command.Action is not null : root.Subcommands.Contains(command));
     }
 
-    private void WriteCommand(Command command, HelpWriter page)
+    private void WriteCommand(Command command, HelpWriter writer)
     {
-        string arguments = command.Action is null ? " COMMAND" : string.Concat(command.Arguments.Select(Usage));
-        page.Lines("Usage", [$"{command.FullName()}{arguments} [options]"]);
-        page.Lines("Alias", [.. command.Aliases]);
-        page.Lines("Examples", [.. command.Flatten().SelectMany(static one => CommandIndex.Of(one).Examples).Take(3)]);
-        page.Table("Commands", [.. command.Subcommands.Select(static one => (one.Name, CommandIndex.Of(one).Summary))]);
+        string arguments = command.Action is null ? " COMMAND" : string.Concat(command.Arguments.Select(FormatUsage));
+        writer.WriteLines("Usage", [$"{command.FullName()}{arguments} [options]"]);
+        writer.WriteLines("Alias", [.. command.Aliases]);
+        writer.WriteLines(
+            "Examples", [.. command.Flatten().SelectMany(static subcommand => CommandHelpIndex.GetEntry(subcommand).Examples).Take(3)]);
+        writer.WriteTable("Commands",
+        [
+            .. command.Subcommands.Select(static subcommand => (subcommand.Name, CommandHelpIndex.GetEntry(subcommand).Summary)),
+        ]);
         if (command.Action is null)
             return;
 
-        page.Table("Arguments", [.. command.Arguments.Select(static one => (NameOf(one), one.Description + DefaultOf(one)))]);
-        Option[] options = [.. command.AllOptions().Where(static one => one is not HelpOption)];
-        Option[] advanced = [.. options.Where(static one => one is NodeFlag { IsAdvanced: true })];
-        Option[] shared = [.. options.Intersect(connection)];
-        page.Table("Options", [.. options.Except(advanced).Except(shared).Select(Row)]);
-        if (showsAll)
+        writer.WriteTable("Arguments",
+        [
+            .. command.Arguments.Select(static argument => (NameOf(argument), argument.Description + FormatDefault(argument))),
+        ]);
+        Option[] options = [.. command.AllOptions().Where(static option => option is not HelpOption)];
+        Option[] advanced = [.. options.Where(static option => option is NodeConfigFlag { IsAdvanced: true })];
+        Option[] shared = [.. options.Intersect(connectionOptions)];
+        writer.WriteTable("Options", [.. options.Except(advanced).Except(shared).Select(ToRow)]);
+        if (showAll)
         {
-            page.Table("Advanced options", [.. advanced.Select(Row)]);
-            page.Table("Connection options", [.. shared.Select(Row)]);
+            writer.WriteTable("Advanced options", [.. advanced.Select(ToRow)]);
+            writer.WriteTable("Connection options", [.. shared.Select(ToRow)]);
         }
         else if (advanced.Length > 0)
-            page.Paragraph("\n--help-all also lists the advanced options.");
+            writer.WriteParagraph("\n--help-all also lists the advanced options.");
         else if (shared.Length > 0)
-            page.Lines("Connection options (see --help-all)", [string.Join(' ', shared.Select(static one => one.Name))]);
+            writer.WriteLines("Connection options (see --help-all)", [string.Join(' ', shared.Select(static option => option.Name))]);
     }
 
-    private static (string, string) Row(Option option) =>
+    private static (string, string) ToRow(Option option) =>
         ($"{string.Join(", ", option.Aliases.Prepend(option.Name))} {option.HelpName}".TrimEnd(),
-            option.Description + (option.Required ? " Required." : DefaultOf(option)));
+            option.Description + (option.Required ? " Required." : FormatDefault(option)));
 
     private static string NameOf(Argument argument) => argument.HelpName ?? argument.Name;
 
-    private static string Usage(Argument argument) =>
+    private static string FormatUsage(Argument argument) =>
         argument.Arity.MinimumNumberOfValues == 0 || argument.HasDefaultValue ? $" [{NameOf(argument)}]" : $" {NameOf(argument)}";
 
-    private static string DefaultOf(Symbol symbol)
+    private static string FormatDefault(Symbol symbol)
     {
         object? value = symbol switch
         {

@@ -4,48 +4,48 @@ namespace Regatta.Cli.Help;
 internal sealed class HelpWriter(TextWriter output)
 {
     private const int Width = 80;
-    private const int WidestName = 22;
+    private const int MaxNameWidth = 22;
 
-    public void Paragraph(string text) => Wrap("", text);
+    public void WriteParagraph(string text) => WriteWrapped("", text);
 
     /// <summary>Writes a section without wrapping its lines, so that they can be pasted.</summary>
-    public void Lines(string heading, string[] lines)
+    public void WriteLines(string heading, string[] lines)
     {
         if (lines.Length > 0)
             output.Write($"\n{heading}:\n  {string.Join("\n  ", lines)}\n");
     }
 
-    public void Table(string heading, (string Name, string Text)[] rows)
+    public void WriteTable(string heading, (string Name, string Text)[] rows)
     {
         if (rows.Length == 0)
             return;
-        Paragraph($"\n{heading}:");
-        Rows(rows, Math.Min(WidestName, rows.Max(static row => row.Name.Length)));
+        WriteParagraph($"\n{heading}:");
+        WriteRows(rows, Math.Min(MaxNameWidth, rows.Max(static row => row.Name.Length)));
     }
 
     /// <summary>Writes names and their descriptions in two columns.</summary>
     /// <param name="nameWidth">The width of the name column. A longer name gets a line of its own.</param>
-    public void Rows(IEnumerable<(string Name, string Text)> rows, int nameWidth)
+    public void WriteRows(IEnumerable<(string Name, string Text)> rows, int nameWidth)
     {
         foreach ((string name, string text) in rows)
         {
             bool fits = name.Length <= nameWidth;
             if (!fits)
-                Wrap("  ", name);
-            Wrap($"  {(fits ? name : "").PadRight(nameWidth)}  ", text);
+                WriteWrapped("  ", name);
+            WriteWrapped($"  {(fits ? name : "").PadRight(nameWidth)}  ", text);
         }
     }
 
     /// <summary>Word-wraps text. The first line starts with <paramref name="margin"/>, and the others are indented by its width.</summary>
-    private void Wrap(string margin, string text)
+    private void WriteWrapped(string margin, string text)
     {
-        int room = Width - margin.Length;
+        int textWidth = Width - margin.Length;
         foreach (string paragraph in text.Split('\n'))
         {
             string rest = paragraph;
             do
             {
-                int end = rest.Length > room && rest.LastIndexOf(' ', room) is > 0 and int space ? space : rest.Length;
+                int end = rest.Length > textWidth && rest.LastIndexOf(' ', textWidth) is > 0 and int space ? space : rest.Length;
                 output.Write($"{margin}{rest[..end]}\n");
                 (margin, rest) = (new string(' ', margin.Length), rest[end..].TrimStart());
             }

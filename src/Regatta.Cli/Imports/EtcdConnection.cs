@@ -13,10 +13,10 @@ namespace Regatta.Cli.Imports;
 /// <see cref="EtcdException"/> if a call fails. Thread-safe.
 /// </summary>
 /// <param name="options">The endpoints, certificates, timeout and clock.</param>
-/// <param name="login">The etcd user and password, or null if etcd needs none.</param>
-internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest? login) : IDisposable
+/// <param name="credentials">The etcd user and password, or null if etcd needs none.</param>
+internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest? credentials) : IDisposable
 {
-    private readonly ChannelSet _members = new(
+    private readonly ChannelSet _memberChannels = new(
         [.. options.Endpoints.Select(member => new UriBuilder(
             member.UsesTls ?? options.Certificates is not null ? Uri.UriSchemeHttps : Uri.UriSchemeHttp, member.Host, member.Port).Uri)],
         new ChannelSettings
@@ -33,7 +33,7 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
                 : CertificateStore.OfSystem,
         });
 
-    private volatile string? _token;
+    private volatile string? _authToken;
 
     /// <summary>
     /// Runs a call, and retries it on the other etcd members after a transient failure. Logs in again if the auth token has expired.
@@ -42,17 +42,18 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
     {
         for (int attempts = 0; ; attempts++)
         {
-            ChannelRoute member = _members.Current;
+            ChannelRoute member = _memberChannels.Current;
             try
             {
-                if (login is not null && _token is null)
-                    _token = (await new Auth.AuthClient(member.Invoker).AuthenticateAsync(login, Limited(token))).Token;
-                using AsyncUnaryCall<TReply> running = call(member.Invoker, Limited(token));
-                return await running;
+                if (credentials is not null && _authToken is null)
+                    _authToken =
+                        (await new Auth.AuthClient(member.Invoker).AuthenticateAsync(credentials, CreateOptionsWithDeadline(token))).Token;
+                using AsyncUnaryCall<TReply> rpc = call(member.Invoker, CreateOptionsWithDeadline(token));
+                return await rpc;
             }
             catch (RpcException e)
             {
-                if (Failure(e, member, token) is var failure && (!failure.IsTransient || attempts == _members.Count))
+                if (HandleError(e, member, token) is var failure && (!failure.IsTransient || attempts == _memberChannels.Count))
                     throw failure;
             }
         }
@@ -60,25 +61,25 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
 
     /// <summary>Opens a watch stream, using the same etcd member and auth token as the most recent call.</summary>
     /// <returns>The stream, and a function that converts the stream's gRPC errors to <c>EtcdException</c>.</returns>
-    public (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> Stream, Func<RpcException, EtcdException> Failure) Watch(
+    public (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> Stream, Func<RpcException, EtcdException> HandleError) Watch(
         CancellationToken token)
     {
-        ChannelRoute member = _members.Current;
-        return (new Watch.WatchClient(member.Invoker).Watch(Options(token)), e => Failure(e, member, token));
+        ChannelRoute member = _memberChannels.Current;
+        return (new Watch.WatchClient(member.Invoker).Watch(CreateOptions(token)), e => HandleError(e, member, token));
     }
 
-    public void Dispose() => _members.Dispose();
+    public void Dispose() => _memberChannels.Dispose();
 
-    private CallOptions Limited(CancellationToken token) =>
-        Options(token).WithDeadline((options.Clock.GetUtcNow() + options.Timeout).UtcDateTime);
+    private CallOptions CreateOptionsWithDeadline(CancellationToken token) =>
+        CreateOptions(token).WithDeadline((options.Clock.GetUtcNow() + options.Timeout).UtcDateTime);
 
-    private CallOptions Options(CancellationToken token)
+    private CallOptions CreateOptions(CancellationToken token)
     {
         // The hasleader header tells an etcd member to fail the watch if it has no leader. Otherwise, a watch on a partitioned member would
         // stay open but deliver no events.
         Metadata headers = new() { { "hasleader", "true" } };
-        if (_token is { } known)
-            headers.Add("token", known);
+        if (_authToken is { } authToken)
+            headers.Add("token", authToken);
         return new CallOptions(headers, cancellationToken: token);
     }
 
@@ -87,31 +88,28 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
     /// the member is down.
     /// </summary>
     /// <exception cref="OperationCanceledException">The caller has cancelled the call.</exception>
-    private EtcdException Failure(RpcException e, ChannelRoute member, CancellationToken token)
+    private EtcdException HandleError(RpcException e, ChannelRoute member, CancellationToken token)
     {
         token.ThrowIfCancellationRequested();
-        bool isExpired = login is not null
+        bool isExpired = credentials is not null
             && e.Status.Detail is "etcdserver: invalid auth token" or "etcdserver: revision of auth store is old";
         bool isDown = BrokenCall.Broke(e) || e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded or StatusCode.Cancelled;
         if (isExpired)
-            _token = null;
+            _authToken = null;
         if (isDown)
-            _members.Leave(member);
+            _memberChannels.Leave(member);
         string reason = BrokenCall.Cause(e) ?? (e.Status.Detail.Length > 0 ? e.Status.Detail : e.StatusCode.ToString());
         return new(e.StatusCode, $"etcd at {options.Endpoints[member.Index]}: {reason}") { IsTransient = isExpired || isDown };
     }
 }
 
-/// <summary>A call to etcd has failed.</summary>
 internal sealed class EtcdException(StatusCode status, string message) : Exception(message)
 {
     public StatusCode Status => status;
 
-    /// <summary>Whether a retry of the call might succeed.</summary>
     public bool IsTransient { get; init; }
 
-    /// <summary>Converts this failure to a command error with an exit code and a hint.</summary>
-    public CommandException ForCommand() => IsTransient
+    public CommandException ToCommandException() => IsTransient
         ? new(ExitCode.Unreachable, Message, "check --from; with TLS also --from-cacert, --from-cert and --from-key")
         : new(ExitCode.Failed, Message, status is StatusCode.PermissionDenied or StatusCode.Unauthenticated or StatusCode.InvalidArgument
             ? "use --from-user and --from-password-file with a user who can read all keys"
@@ -121,8 +119,8 @@ internal sealed class EtcdException(StatusCode status, string message) : Excepti
 /// <summary>
 /// The import cannot get the next revisions from etcd, for example after a compaction, and must start over with a full copy.
 /// </summary>
-internal sealed class HistoryLostException(string message) : Exception(message)
+internal sealed class EtcdHistoryLostException(string message) : Exception(message)
 {
     /// <summary>The revision at which etcd was compacted, or 0 if unknown.</summary>
-    public long Compacted { get; init; }
+    public long CompactRevision { get; init; }
 }

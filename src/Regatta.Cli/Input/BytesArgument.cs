@@ -11,24 +11,25 @@ namespace Regatta.Cli.Input;
 /// </summary>
 internal static class BytesArgument
 {
-    public static Flag MakeEscapedOption() =>
+    public static Flag CreateEscapedOption() =>
         new("--escaped", "Interpret the escape sequences \\n \\t \\r \\\\ and \\xNN in keys, prefixes and values, as used in the output.");
 
     /// <param name="text">The argument.</param>
-    /// <param name="what">The argument's name, for error messages.</param>
+    /// <param name="argumentName">The argument's name, for error messages.</param>
     /// <param name="escaped">Whether --escaped was given.</param>
     /// <exception cref="CommandException">The text is not UTF-8, or has an invalid escape sequence.</exception>
-    public static ByteString Parse(string text, string what, bool escaped)
+    public static ByteString Parse(string text, string argumentName, bool escaped)
     {
         if (escaped)
-            return ParseEscaped(text, what);
+            return ParseEscaped(text, argumentName);
         // .NET replaces invalid UTF-8 in arguments with U+FFFD. Reject such text, or the command would silently use a different key.
         if (text.Contains('\uFFFD', StringComparison.Ordinal))
-            throw CommandException.Usage($"{what} is not UTF-8", "use --escaped, and write bytes as \\xNN");
+            throw CommandException.UsageError($"{argumentName} is not UTF-8", "use --escaped, and write bytes as \\xNN");
         return ByteString.CopyFrom(text, Encoding.UTF8);
     }
 
-    private static ByteString ParseEscaped(string text, string what) => EscapedText.TryParse(text, out byte[] bytes, out string? error)
-        ? ByteString.CopyFrom(bytes)
-        : throw CommandException.Usage($"{what}: {error}");
+    private static ByteString ParseEscaped(string text, string argumentName) =>
+        ByteEscaping.TryParse(text, out byte[] bytes, out string? error)
+            ? ByteString.CopyFrom(bytes)
+            : throw CommandException.UsageError($"{argumentName}: {error}");
 }

@@ -5,13 +5,12 @@ namespace Regatta.Cli.Input;
 /// <summary>The key or range of keys that a command operates on: [Key, RangeEnd) as in etcd. An empty RangeEnd selects only Key.</summary>
 internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd)
 {
-    private static readonly ByteString Zero = ByteString.CopyFrom(0);
+    private static readonly ByteString ZeroKey = ByteString.CopyFrom(0);
 
-    public static KeySelection All => new(Zero, Zero);
+    public static KeySelection All => new(ZeroKey, ZeroKey);
 
-    public static KeySelection From(ByteString key) => new(key, Zero);
+    public static KeySelection From(ByteString key) => new(key, ZeroKey);
 
-    /// <summary>All keys that begin with <paramref name="prefix"/>.</summary>
     public static KeySelection Prefix(ByteString prefix)
     {
         byte[] end = prefix.ToByteArray();

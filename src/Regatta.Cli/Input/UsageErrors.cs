@@ -15,27 +15,29 @@ internal static class UsageErrors
         SymbolResult? source = error.SymbolResult is ArgumentResult { Parent: OptionResult owner } ? owner : error.SymbolResult;
         return source switch
         {
-            OptionResult { Option: var option } when Says("Required argument") =>
+            OptionResult { Option: var option } when MessageStartsWith("Required argument") =>
                 $"{option.Name} needs a value: {option.Name} {option.HelpName}",
-            OptionResult { Option: var option } when Says($"Option '{option.Name}' is required") =>
+            OptionResult { Option: var option } when MessageStartsWith($"Option '{option.Name}' is required") =>
                 $"{option.Name} {option.HelpName} is required",
             OptionResult { Option: var option, Tokens.Count: > 1 } => $"{option.Name} is given more than once",
-            OptionResult { Option: var option, Tokens: [var given] } => WrongValue(option, option.ValueType, given),
+            OptionResult { Option: var option, Tokens: [var token] } => DescribeInvalidValue(option, option.ValueType, token),
             ArgumentResult { Argument: var argument, Tokens: [] } => $"{argument.Name} is missing",
-            ArgumentResult { Argument: var argument, Tokens: [var given] } => WrongValue(argument, argument.ValueType, given),
-            CommandResult { Command: var command } when Says("Required command") =>
-                $"`{command.FullName()}` needs a command: {Choices(command.Subcommands.Select(static one => one.Name))}",
+            ArgumentResult { Argument: var argument, Tokens: [var token] } => DescribeInvalidValue(argument, argument.ValueType, token),
+            CommandResult { Command: var command } when MessageStartsWith("Required command") =>
+                $"`{command.FullName()}` needs a command: "
+                + $"{FormatChoices(command.Subcommands.Select(static subcommand => subcommand.Name))}",
             _ => error.Message.TrimEnd('.'),
         };
 
-        bool Says(string start) => error.Message.StartsWith(start, StringComparison.Ordinal);
+        bool MessageStartsWith(string prefix) => error.Message.StartsWith(prefix, StringComparison.Ordinal);
 
-        string WrongValue(Symbol symbol, Type type, Token given)
+        string DescribeInvalidValue(Symbol symbol, Type type, Token token)
         {
-            string? wanted = Says("Cannot parse") ? Describe(Nullable.GetUnderlyingType(type) ?? type)
-                : Says("Argument '") ? Choices(symbol.GetCompletions(CompletionContext.Empty).Select(static one => one.Label))
+            string? expected = MessageStartsWith("Cannot parse") ? Describe(Nullable.GetUnderlyingType(type) ?? type)
+                : MessageStartsWith("Argument '")
+                    ? FormatChoices(symbol.GetCompletions(CompletionContext.Empty).Select(static item => item.Label))
                 : null;
-            return wanted is null ? error.Message : $"{symbol.Name} must be {wanted}, not \"{given.Value}\"";
+            return expected is null ? error.Message : $"{symbol.Name} must be {expected}, not \"{token.Value}\"";
         }
     }
 
@@ -46,6 +48,6 @@ internal static class UsageErrors
         _ => "a whole number",
     };
 
-    private static string Choices(IEnumerable<string> names) =>
-        names.ToArray() is [_, .., var last] all ? $"{string.Join(", ", all[..^1])} or {last}" : string.Concat(names);
+    private static string FormatChoices(IEnumerable<string> names) =>
+        names.ToArray() is [_, .., var last] choices ? $"{string.Join(", ", choices[..^1])} or {last}" : string.Concat(names);
 }

@@ -14,19 +14,19 @@ namespace Regatta.Cli.Nodes;
 internal static class NodeRunner
 {
     /// <summary>The line printed once all nodes are ready. Scripts wait for it.</summary>
-    public const string Ready = "ready";
+    public const string ReadyLine = "ready";
 
-    private static readonly TimeSpan ReadyInterval = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan ReadyPollInterval = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
     /// The maximum time for which warnings are hidden while several nodes start together. It is normally enough for them to connect to each
     /// other, even on a busy machine.
     /// </summary>
-    private static readonly TimeSpan UsualStart = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan StartupWarningMutePeriod = TimeSpan.FromSeconds(30);
 
     // The number of failed readiness checks to tolerate before printing "not ready". The first few normally fail, because the tables have
     // not elected their Raft leaders yet.
-    private const int UsualIntervals = 15;
+    private const int ReadyPollsBeforeWarning = 15;
 
     /// <param name="options">The options of each node. Logging and telemetry for the whole process use the first node's options.</param>
     /// <param name="context">Provides the output streams and the environment.</param>
@@ -35,35 +35,36 @@ internal static class NodeRunner
     /// <param name="stop">Cancelled to stop the nodes.</param>
     /// <returns>0 after a requested stop, 1 if a node could not start or failed.</returns>
     public static async Task<int> RunAsync(
-        IReadOnlyList<NodeOptions> options, CommandContext context, NodeSupervisor? supervisor, Func<EffectiveSettings>? readSettings,
+        IReadOnlyList<NodeOptions> options, CommandContext context, NodeRunnerHooks? supervisor, Func<EffectiveSettings>? readSettings,
         CancellationToken stop)
     {
-        NativeHeap.Configure();
+        MallocTuning.Configure();
         // Replace the system clock with BootClock, which keeps counting while the machine is suspended.
         TimeProvider clock = context.Clock == TimeProvider.System ? BootClock.Instance : context.Clock;
-        long begun = clock.GetTimestamp();
+        long startedAt = clock.GetTimestamp();
         bool areStarted = options.Count == 1;
         ReloadableSettings settings = new(options[0].LogLevel);
         // Nodes that start together cannot reach each other at first, so hide warnings unless startup takes unusually long.
-        using ILoggerFactory loggers = ConsoleLog.Open(
-            options[0], settings, context, () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(begun) < UsualStart);
-        await using SettingsReloader? reloader = context.Hangups is { } hangups && readSettings is not null
-            ? new(hangups, readSettings, options[0], settings, loggers.CreateLogger<SettingsReloader>())
+        using ILoggerFactory loggers = ConsoleLoggingSetup.CreateFactory(
+            options[0], settings, context,
+            () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(startedAt) < StartupWarningMutePeriod);
+        await using SettingsReloader? reloader = context.Sighup is { } sighup && readSettings is not null
+            ? new(sighup, readSettings, options[0], settings, loggers.CreateLogger<SettingsReloader>())
             : null;
-        using Telemetry? telemetry = Telemetry.Open(options[0]);
-        using ManagedHeap? heap = clock is BootClock ? new(clock) : null;
+        using TelemetryExporter? telemetry = TelemetryExporter.StartIfConfigured(options[0]);
+        using IdleHeapTrimmer? heap = clock is BootClock ? new(clock) : null;
         try
         {
-            await using StartedNodes nodes = await StartedNodes.StartAsync(options, settings, loggers, clock, stop);
+            await using InProcessNodes nodes = await InProcessNodes.StartAsync(options, settings, loggers, clock, stop);
             Volatile.Write(ref areStarted, true);
-            await context.PrintLineAsync(string.Join('\n', supervisor?.Introduce(nodes) ?? nodes.All.SelectMany(Addresses)));
+            await context.PrintLineAsync(string.Join('\n', supervisor?.GetBanner(nodes) ?? nodes.All.SelectMany(FormatAddresses)));
             using CancellationTokenSource running = CancellationTokenSource.CreateLinkedTokenSource(stop);
-            Task ready = SayWhenReadyAsync(nodes, context, running.Token);
-            Task supervising = supervisor?.RunAsync(nodes, running.Token) ?? Task.CompletedTask;
+            Task readyTask = NotifyWhenReadyAsync(nodes, context, running.Token);
+            Task supervisorTask = supervisor?.RunAsync(nodes, running.Token) ?? Task.CompletedTask;
             await nodes.AnyStopped.WaitAsync(stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             await running.CancelAsync();
-            await Task.WhenAll(ready, supervising);
-            return Report(options, await nodes.StopAsync(), context.Error);
+            await Task.WhenAll(readyTask, supervisorTask);
+            return ReportExits(options, await nodes.StopAsync(), context.StandardError);
         }
         catch (NodeStartException e)
         {
@@ -76,51 +77,49 @@ internal static class NodeRunner
         }
     }
 
-    /// <summary>Prints an error for each node that stopped unexpectedly, saying why it stopped.</summary>
-    /// <returns>The exit code of the process.</returns>
-    internal static int Report(IReadOnlyList<NodeOptions> options, IReadOnlyList<NodeExit> exits, TextWriter error)
+    internal static int ReportExits(IReadOnlyList<NodeOptions> options, IReadOnlyList<NodeExit> exits, TextWriter error)
     {
         int code = ExitCode.Ok;
-        foreach ((NodeOptions one, NodeExit exit) in options.Zip(exits).Where(pair => pair.Second.Code != ExitCode.Ok))
+        foreach ((NodeOptions nodeOptions, NodeExit exit) in options.Zip(exits).Where(pair => pair.Second.Code != ExitCode.Ok))
         {
             code = exit.Code;
-            ErrorReport.Write(
-                error, $"{StartedNodes.Name(one, options.Count)} stopped: {exit.Reason}",
+            CliErrorPrinter.Write(
+                error, $"{InProcessNodes.GetDisplayName(nodeOptions, options.Count)} stopped: {exit.Reason}",
                 "acknowledged writes are on disk; fix the cause and start the node again");
         }
         return code;
     }
 
-    private static IEnumerable<string> Addresses(StartedNode started)
+    private static IEnumerable<string> FormatAddresses(StartedNode node)
     {
-        yield return $"clients: {started.Node.ApiAddress.EndPoint}";
-        foreach ((string table, ListenAddress etcd) in started.Node.EtcdAddresses)
+        yield return $"clients: {node.Node.ApiAddress.EndPoint}";
+        foreach ((string table, ListenAddress etcd) in node.Node.EtcdAddresses)
             yield return $"etcd:    {etcd.EndPoint} (table '{table}')";
-        if (started.Node.ReplicationAddress is { } replication)
+        if (node.Node.ReplicationAddress is { } replication)
             yield return $"sites:   {replication.EndPoint}";
-        yield return $"health:  {started.Node.RestAddress}/readyz";
-        yield return $"metrics: {started.Node.RestAddress}/metrics";
-        yield return $"console: {started.Node.RestAddress}/";
-        yield return $"data:    {started.Options.DataDirectory}";
+        yield return $"health:  {node.Node.RestAddress}/readyz";
+        yield return $"metrics: {node.Node.RestAddress}/metrics";
+        yield return $"console: {node.Node.RestAddress}/";
+        yield return $"data:    {node.Options.DataDirectory}";
     }
 
     /// <summary>
     /// Waits until every table accepts writes on every node, then prints "ready" and notifies systemd. If the wait is long, prints the
     /// reason once. While any table is damaged, "ready" is not printed, even though the other tables are available.
     /// </summary>
-    private static async Task SayWhenReadyAsync(StartedNodes nodes, CommandContext context, CancellationToken stop)
+    private static async Task NotifyWhenReadyAsync(InProcessNodes nodes, CommandContext context, CancellationToken stop)
     {
         try
         {
-            using PeriodicTimer timer = new(ReadyInterval, context.Clock);
-            for (int interval = 0; nodes.NotReadyReasons is { Count: > 0 } reasons; interval++)
+            using PeriodicTimer timer = new(ReadyPollInterval, context.Clock);
+            for (int pollCount = 0; nodes.NotReadyReasons is { Count: > 0 } reasons; pollCount++)
             {
-                if (interval == UsualIntervals)
-                    ErrorReport.Write(context.Error, "not ready: " + string.Join("; ", reasons),
+                if (pollCount == ReadyPollsBeforeWarning)
+                    CliErrorPrinter.Write(context.StandardError, "not ready: " + string.Join("; ", reasons),
                         "other tables are available; /readyz shows when all are ready");
                 await timer.WaitForNextTickAsync(stop);
             }
-            await context.PrintLineAsync(Ready);
+            await context.PrintLineAsync(ReadyLine);
             // Lets `systemctl start` return. Does nothing outside systemd.
             new SystemdNotifier().Notify(ServiceState.Ready);
         }
@@ -132,7 +131,7 @@ internal static class NodeRunner
 }
 
 /// <summary>Callbacks that let <c>regatta dev</c> print its own startup message and control the running nodes.</summary>
-/// <param name="Introduce">Called once the nodes have started. Returns the lines to print instead of the usual list of addresses.</param>
+/// <param name="GetBanner">Called once the nodes have started. Returns the lines to print instead of the usual list of addresses.</param>
 /// <param name="RunAsync">Runs alongside the nodes. It is cancelled before they are stopped.</param>
-internal sealed record NodeSupervisor(
-    Func<StartedNodes, IEnumerable<string>> Introduce, Func<StartedNodes, CancellationToken, Task> RunAsync);
+internal sealed record NodeRunnerHooks(
+    Func<InProcessNodes, IEnumerable<string>> GetBanner, Func<InProcessNodes, CancellationToken, Task> RunAsync);

@@ -9,38 +9,40 @@ namespace Regatta.Cli.Nodes;
 /// <summary>Reloads a node's log level and certificates at every SIGHUP, until it is disposed.</summary>
 internal sealed partial class SettingsReloader : IAsyncDisposable
 {
-    private const string LevelOption = "log-level";
+    private const string LogLevelOptionName = "log-level";
 
     private readonly CancellationTokenSource _stop = new();
-    private readonly NodeOptions _started;
-    private readonly ReloadableSettings _current;
+    private readonly NodeOptions _startupOptions;
+    private readonly ReloadableSettings _settings;
     private readonly ILogger _logger;
-    private readonly Task _running;
+    private readonly Task _reloadTask;
 
-    /// <param name="read">Reads the node's settings from all their sources.</param>
-    /// <param name="started">The options that the node started with.</param>
-    public SettingsReloader(Hangups hangups, Func<EffectiveSettings> read, NodeOptions started, ReloadableSettings current, ILogger logger)
+    /// <param name="readSettings">Reads the node's settings from all their sources.</param>
+    /// <param name="startupOptions">The options that the node started with.</param>
+    public SettingsReloader(
+        SighupListener sighup, Func<EffectiveSettings> readSettings, NodeOptions startupOptions, ReloadableSettings settings,
+        ILogger logger)
     {
-        (_started, _current, _logger) = (started, current, logger);
-        _running = RunAsync(hangups, read);
+        (_startupOptions, _settings, _logger) = (startupOptions, settings, logger);
+        _reloadTask = RunAsync(sighup, readSettings);
     }
 
     public async ValueTask DisposeAsync()
     {
         await _stop.CancelAsync();
-        await _running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _reloadTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _stop.Dispose();
     }
 
-    private async Task RunAsync(Hangups hangups, Func<EffectiveSettings> read)
+    private async Task RunAsync(SighupListener sighup, Func<EffectiveSettings> readSettings)
     {
         while (true)
         {
-            await hangups.NextAsync(_stop.Token);
+            await sighup.WaitAsync(_stop.Token);
             try
             {
-                _current.ReloadCertificates();
-                Apply(read());
+                _settings.ReloadCertificates();
+                Apply(readSettings());
             }
             catch (Exception e)
             {
@@ -58,15 +60,17 @@ internal sealed partial class SettingsReloader : IAsyncDisposable
             return;
         }
 
-        _current.LogLevel = settings.Options.LogLevel;
-        string[] changed =
+        _settings.LogLevel = settings.Options.LogLevel;
+        string[] changedOptions =
         [
-            .. OptionCatalog.All.Where(option => option.Name != LevelOption && option.Text(settings.Options) != option.Text(_started))
+            .. OptionCatalog.All.Where(option => option.Name != LogLevelOptionName
+                && option.FormatValue(settings.Options) != option.FormatValue(_startupOptions))
                 .Select(static option => option.Name),
         ];
-        if (changed.Length > 0)
-            LogNeedsRestart(string.Join(", ", changed));
-        (string level, string source) = (OptionCatalog.Find(LevelOption)!.Text(settings.Options), settings.SourceOf(LevelOption));
+        if (changedOptions.Length > 0)
+            LogNeedsRestart(string.Join(", ", changedOptions));
+        (string level, string source) =
+            (OptionCatalog.Find(LogLevelOptionName)!.FormatValue(settings.Options), settings.GetSource(LogLevelOptionName));
         LogReloaded(level, source);
     }
 

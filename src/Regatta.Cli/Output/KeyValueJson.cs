@@ -10,19 +10,14 @@ namespace Regatta.Cli.Output;
 /// </summary>
 internal static class KeyValueJson
 {
-    /// <summary>Writes one key-value pair as a JSON object.</summary>
-    /// <param name="output">The buffer to write to.</param>
-    /// <param name="pair">The key-value pair to write.</param>
-    /// <param name="withValue">Whether to include the value. Pass false if only keys were read.</param>
-    /// <param name="withRevisions">Whether to include create_revision, mod_revision and version.</param>
     public static void Write(IBufferWriter<byte> output, KeyValue pair, bool withValue, bool withRevisions)
     {
         output.Write("{"u8);
-        JsonText.WriteField(output, "key"u8, pair.Key.Span);
+        JsonBytesWriter.WriteField(output, "key"u8, pair.Key.Span);
         if (withValue)
         {
             output.Write(","u8);
-            JsonText.WriteField(output, "value"u8, pair.Value.Span);
+            JsonBytesWriter.WriteField(output, "value"u8, pair.Value.Span);
         }
         if (withRevisions)
         {
@@ -33,16 +28,15 @@ internal static class KeyValueJson
         output.Write("}"u8);
     }
 
-    /// <summary>Writes key-value pairs, including their revisions, as a JSON array.</summary>
     public static void WriteList(IBufferWriter<byte> output, IEnumerable<KeyValue> pairs, bool withValue)
     {
-        bool first = true;
+        bool isFirst = true;
         output.Write("["u8);
         foreach (KeyValue pair in pairs)
         {
-            if (!first)
+            if (!isFirst)
                 output.Write(","u8);
-            first = false;
+            isFirst = false;
             Write(output, pair, withValue, withRevisions: true);
         }
         output.Write("]"u8);

@@ -8,50 +8,51 @@ using Regatta.Protocol.V1;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Prints the pages of a range as they arrive. Use one instance per range; call <see cref="PageAsync"/> for each page, then
-/// <see cref="EndAsync"/>.
+/// Prints the pages of a range as they arrive. Use one instance per range; call <see cref="PrintPageAsync"/> for each page, then
+/// <see cref="CompleteAsync"/>.
 /// </summary>
-internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, KeyValueParts view)
+internal sealed class KeyValuePrinter(BufferedOutput output, OutputFormat format, RangePrintMode view)
 {
-    private const int RowsPerTable = 1000;
-    private const int ShownValue = 60;
+    private const int RowsPerPrintedBlock = 1000;
+    private const int MaxValueDisplayLength = 60;
 
-    private readonly List<IReadOnlyList<string>> _rows = [];
+    private readonly List<IReadOnlyList<string>> _bufferedRows = [];
     private ResponseHeader? _header;
     private Provenance? _provenance;
-    private long _count;
-    private bool _more;
+    private long _keyCount;
+    private bool _hasMore;
 
-    public async ValueTask PageAsync(RangeResponse page, CancellationToken token)
+    public async ValueTask PrintPageAsync(RangeResponse page, CancellationToken token)
     {
         if (_header is null)
             Begin(page.Header);
         foreach (KeyValue pair in page.Kvs)
         {
             Print(pair);
-            _count++;
+            _keyCount++;
             await output.FlushIfFullAsync(token);
         }
         if (view.CountOnly)
-            _count += page.Count;
-        _more = page.More;
+            _keyCount += page.Count;
+        _hasMore = page.More;
     }
 
     /// <summary>Records which site answered and how stale its data was. This information arrives at the end of the response.</summary>
     public void SetProvenance(Provenance provenance) => _provenance = provenance;
 
-    public async ValueTask EndAsync(CancellationToken token)
+    public async ValueTask CompleteAsync(CancellationToken token)
     {
         if (format == OutputFormat.Json)
         {
-            KeyValueJson.WriteNumber(output, view.CountOnly ? ",\"count\":"u8 : "],\"count\":"u8, _count);
-            output.Write(_more ? ",\"more\":true"u8 : ",\"more\":false"u8);
+            KeyValueJson.WriteNumber(output, view.CountOnly ? ",\"count\":"u8 : "],\"count\":"u8, _keyCount);
+            output.Write(_hasMore ? ",\"more\":true"u8 : ",\"more\":false"u8);
             if (_provenance is { } provenance)
                 PrintProvenance(provenance);
             output.WriteLine("}");
         }
         else if (view.CountOnly)
-            output.WriteLine(format == OutputFormat.JsonLines ? $"{{\"count\":{_count}}}" : _count.ToString(CultureInfo.InvariantCulture));
+            output.WriteLine(
+                format == OutputFormat.JsonLines ? $"{{\"count\":{_keyCount}}}" : _keyCount.ToString(CultureInfo.InvariantCulture));
         else if (format == OutputFormat.Table)
             PrintRows();
         await output.FlushAsync(token);
@@ -62,7 +63,7 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
         if (provenance.Staleness is { } staleness)
             KeyValueJson.WriteNumber(output, ",\"staleness_ms\":"u8, (long)staleness.TotalMilliseconds);
         output.Write(","u8);
-        JsonText.WriteField(output, "site"u8, Encoding.UTF8.GetBytes(provenance.Site));
+        JsonBytesWriter.WriteField(output, "site"u8, Encoding.UTF8.GetBytes(provenance.Site));
     }
 
     private void Begin(ResponseHeader? header)
@@ -80,15 +81,15 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
         switch (format)
         {
             case OutputFormat.Table:
-                _rows.Add(Row(pair, view.KeysOnly));
-                if (_rows.Count == RowsPerTable)
+                _bufferedRows.Add(ToRow(pair, view.KeysOnly));
+                if (_bufferedRows.Count == RowsPerPrintedBlock)
                     PrintRows();
                 break;
             case OutputFormat.Simple:
                 PrintLine(output, pair, view.KeysOnly);
                 break;
             default:
-                if (format == OutputFormat.Json && _count > 0)
+                if (format == OutputFormat.Json && _keyCount > 0)
                     output.Write(","u8);
                 KeyValueJson.Write(output, pair, !view.KeysOnly, withRevisions: true);
                 if (format == OutputFormat.JsonLines)
@@ -97,38 +98,37 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
         }
     }
 
-    /// <summary>Prints a key and its value on one line, separated by a tab, for <c>-o simple</c>.</summary>
-    public static void PrintLine(OutputSink output, KeyValue pair, bool keysOnly) =>
-        output.WriteLine(keysOnly ? EscapedText.Of(pair.Key.Span) : $"{EscapedText.Of(pair.Key.Span)}\t{EscapedText.Of(pair.Value.Span)}");
+    public static void PrintLine(BufferedOutput output, KeyValue pair, bool keysOnly) =>
+        output.WriteLine(keysOnly
+            ? ByteEscaping.Escape(pair.Key.Span)
+            : $"{ByteEscaping.Escape(pair.Key.Span)}\t{ByteEscaping.Escape(pair.Value.Span)}");
 
-    /// <summary>Prints key-value pairs in aligned columns with headings, for <c>-o table</c>.</summary>
-    public static void PrintTable(OutputSink output, IEnumerable<KeyValue> pairs, bool keysOnly = false) =>
-        PrintRows(output, pairs.Select(pair => Row(pair, keysOnly)), keysOnly);
+    public static void PrintTable(BufferedOutput output, IEnumerable<KeyValue> pairs, bool keysOnly = false) =>
+        PrintRows(output, pairs.Select(pair => ToRow(pair, keysOnly)), keysOnly);
 
-    private static string[] Row(KeyValue pair, bool keysOnly)
+    private static string[] ToRow(KeyValue pair, bool keysOnly)
     {
         string[] row =
         [
-            EscapedText.Of(pair.Key.Span), Text(pair.CreateRevision), Text(pair.ModRevision), Text(pair.Version),
-            EscapedText.Shortened(pair.Value.Span, ShownValue),
+            ByteEscaping.Escape(pair.Key.Span), FormatNumber(pair.CreateRevision), FormatNumber(pair.ModRevision),
+            FormatNumber(pair.Version), ByteEscaping.EscapeAndTruncate(pair.Value.Span, MaxValueDisplayLength),
         ];
         return keysOnly ? row[..^1] : row;
     }
 
     private void PrintRows()
     {
-        PrintRows(output, _rows, view.KeysOnly);
-        _rows.Clear();
+        PrintRows(output, _bufferedRows, view.KeysOnly);
+        _bufferedRows.Clear();
     }
 
-    private static void PrintRows(OutputSink output, IEnumerable<IReadOnlyList<string>> rows, bool keysOnly)
+    private static void PrintRows(BufferedOutput output, IEnumerable<IReadOnlyList<string>> rows, bool keysOnly)
     {
         string[] headings = ["KEY", "CREATED", "MODIFIED", "VERSION", "VALUE"];
-        Encoding.UTF8.GetBytes(TableText.Render(keysOnly ? headings[..^1] : headings, rows), output);
+        Encoding.UTF8.GetBytes(AlignedColumnFormatter.Render(keysOnly ? headings[..^1] : headings, rows), output);
     }
 
-    private static string Text(long number) => number.ToString(CultureInfo.InvariantCulture);
+    private static string FormatNumber(long number) => number.ToString(CultureInfo.InvariantCulture);
 }
 
-/// <summary>Whether a range is printed in full, as keys only, or as a count only.</summary>
-internal readonly record struct KeyValueParts(bool KeysOnly, bool CountOnly);
+internal readonly record struct RangePrintMode(bool KeysOnly, bool CountOnly);

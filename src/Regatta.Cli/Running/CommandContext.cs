@@ -19,37 +19,36 @@ internal sealed record CommandContext
     public required bool OutputIsTerminal { get; init; }
 
     /// <summary>Standard error, which carries the output meant for people: errors, prompts and progress.</summary>
-    public required TextWriter Error { get; init; }
+    public required TextWriter StandardError { get; init; }
 
     public required bool ErrorIsTerminal { get; init; }
 
     public required IReadOnlyDictionary<string, string> Environment { get; init; }
 
     /// <summary>Whether the NO_COLOR variable turns colors off (see no-color.org).</summary>
-    public bool WithoutColors => Environment.TryGetValue("NO_COLOR", out string? value) && value.Length > 0;
+    public bool IsColorDisabled => Environment.TryGetValue("NO_COLOR", out string? value) && value.Length > 0;
 
     public TimeProvider Clock { get; init; } = TimeProvider.System;
 
     /// <summary>Null if the process does not handle SIGHUP.</summary>
-    public Hangups? Hangups { get; init; }
+    public SighupListener? Sighup { get; init; }
 
-    /// <summary>See <see cref="SystemRoots.Skip"/>. Null if the command shares its process with other work.</summary>
-    public Action? SkipSystemRoots { get; init; }
+    /// <summary>See <see cref="SystemRootCertificates.Disable"/>. Null if the command shares its process with other work.</summary>
+    public Action? SkipSystemRootCas { get; init; }
 
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     public OpenChannel? OpenChannel { get; init; }
 
-    /// <summary>Writes a command's result to the standard output.</summary>
-    public async Task PrintAsync(Action<OutputSink> write)
+    public async Task PrintAsync(Action<BufferedOutput> write)
     {
-        OutputSink output = new(Output);
+        BufferedOutput output = new(Output);
         write(output);
         await output.FlushAsync(CancellationToken.None);
     }
 
     public Task PrintLineAsync(string line) => PrintAsync(output => output.WriteLine(line));
 
-    public static CommandContext OfThisProcess()
+    public static CommandContext ForCurrentProcess()
     {
         ThisProcess.UseUtf8Console();
         // Console.Error would use the locale's encoding; output is UTF-8 everywhere.
@@ -62,16 +61,16 @@ internal sealed record CommandContext
             InputIsTerminal = !Console.IsInputRedirected,
             Output = new StandardOutputStream(),
             OutputIsTerminal = !Console.IsOutputRedirected,
-            Error = TextWriter.Synchronized(error),
+            StandardError = TextWriter.Synchronized(error),
             ErrorIsTerminal = !Console.IsErrorRedirected,
-            Environment = Variables(),
-            SkipSystemRoots = SystemRoots.Skip,
+            Environment = ReadEnvironment(),
+            SkipSystemRootCas = SystemRootCertificates.Disable,
         };
     }
 
-    private static Dictionary<string, string> Variables()
+    private static Dictionary<string, string> ReadEnvironment()
     {
-        Dictionary<string, string> variables = new(ThisProcess.VariableNames);
+        Dictionary<string, string> variables = new(ThisProcess.VariableNameComparer);
         foreach (System.Collections.DictionaryEntry entry in System.Environment.GetEnvironmentVariables())
             variables[(string)entry.Key] = (string?)entry.Value ?? "";
         return variables;

@@ -8,5 +8,5 @@ internal class CommandException(int exitCode, string message, string hint = "") 
     /// <summary>What the user can do; empty if the message is enough.</summary>
     public string Hint { get; } = hint;
 
-    public static CommandException Usage(string message, string hint = "") => new(Running.ExitCode.Usage, message, hint);
+    public static CommandException UsageError(string message, string hint = "") => new(Running.ExitCode.Usage, message, hint);
 }

@@ -23,10 +23,10 @@ internal sealed class InterruptibleInput(Stream source) : Stream
 
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        byte[] own = _buffer ??= new byte[256 << 10];
-        int wanted = Math.Min(own.Length, buffer.Length);
-        int count = await Task.Run(() => source.Read(own, 0, wanted), CancellationToken.None).WaitAsync(cancellationToken);
-        own.AsMemory(0, count).CopyTo(buffer);
+        byte[] readBuffer = _buffer ??= new byte[256 << 10];
+        int maxBytes = Math.Min(readBuffer.Length, buffer.Length);
+        int count = await Task.Run(() => source.Read(readBuffer, 0, maxBytes), CancellationToken.None).WaitAsync(cancellationToken);
+        readBuffer.AsMemory(0, count).CopyTo(buffer);
         return count;
     }
 

@@ -15,18 +15,18 @@ internal static partial class ConfigPrinter
     public static string Print(EffectiveSettings settings)
     {
         StringBuilder text = new();
-        foreach ((string name, string value) in OptionCatalog.Effective(settings.Options))
+        foreach ((string name, string value) in OptionCatalog.GetEffectiveValues(settings.Options))
         {
             // Comment out masked secrets, so that a node started with this file does not use the mask as the real value.
-            string comment = value == OptionDefinition.Mask ? "# " : "";
-            text.Append($"{comment}{name}: {Quoted(value)}  # {settings.SourceOf(name)}\n");
+            string comment = value == OptionDefinition.SecretMask ? "# " : "";
+            text.Append($"{comment}{name}: {QuoteIfNeeded(value)}  # {settings.GetSource(name)}\n");
         }
         return text.ToString();
     }
 
-    private static string Quoted(string value) =>
-        Plain().IsMatch(value) ? value : $"\"{JsonEncodedText.Encode(value, JavaScriptEncoder.UnsafeRelaxedJsonEscaping)}\"";
+    private static string QuoteIfNeeded(string value) =>
+        PlainScalarRegex().IsMatch(value) ? value : $"\"{JsonEncodedText.Encode(value, JavaScriptEncoder.UnsafeRelaxedJsonEscaping)}\"";
 
     [GeneratedRegex("^[A-Za-z0-9/][A-Za-z0-9/._=:,-]*[A-Za-z0-9/]$|^[A-Za-z0-9]$", RegexOptions.CultureInvariant)]
-    private static partial Regex Plain();
+    private static partial Regex PlainScalarRegex();
 }

@@ -16,23 +16,19 @@ namespace Regatta.Cli.Settings;
 /// <param name="Sites">The default of --sites for the next run.</param>
 internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<string, SavedContext> Contexts, int? Nodes, string? Sites)
 {
-    public const string Variable = "REGATTA_DEV_DIR";
+    public const string DirectoryEnvVar = "REGATTA_DEV_DIR";
 
     private const string FileName = "dev.json";
 
-    /// <summary>
-    /// Returns the default data directory of <c>regatta dev</c>, or null if the environment specifies none and the user has no home
-    /// directory.
-    /// </summary>
-    public static string? DefaultDirectory(IReadOnlyDictionary<string, string> environment)
+    public static string? GetDefaultDirectory(IReadOnlyDictionary<string, string> environment)
     {
-        if (environment.GetValueOrDefault(Variable) is { Length: > 0 } chosen)
-            return chosen;
+        if (environment.GetValueOrDefault(DirectoryEnvVar) is { Length: > 0 } directory)
+            return directory;
         // The XDG specification requires that relative paths are ignored.
         if (environment.GetValueOrDefault("XDG_STATE_HOME") is { } state && Path.IsPathFullyQualified(state))
             return Path.Combine(state, "regatta", "dev");
-        string home = environment.GetValueOrDefault("HOME") is { Length: > 0 } given
-            ? given
+        string home = environment.GetValueOrDefault("HOME") is { Length: > 0 } homeVariable
+            ? homeVariable
             : Environment.GetFolderPath(Environment.SpecialFolder.UserProfile);
         return home.Length > 0 ? Path.Combine(home, ".local", "state", "regatta", "dev") : null;
     }
@@ -48,15 +44,15 @@ internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<strin
         }
         catch (JsonException e)
         {
-            throw CommandException.Usage(
-                $"cannot read {path}: {JsonErrors.Describe(e)}",
+            throw CommandException.UsageError(
+                $"cannot read {path}: {JsonErrorFormatter.Describe(e)}",
                 "delete this file, then run `regatta dev` with the same --sites and --nodes as before");
         }
     }
 
     public void Save(string directory)
     {
-        using AtomicFile file = AtomicFile.Create(Path.Combine(directory, FileName));
+        using AtomicFileWriter file = AtomicFileWriter.Create(Path.Combine(directory, FileName));
         JsonSerializer.Serialize(file.Stream, this, ContextsJson.Default.DevManifest);
         file.Commit();
     }

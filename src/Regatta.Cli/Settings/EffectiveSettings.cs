@@ -11,26 +11,26 @@ namespace Regatta.Cli.Settings;
 /// <param name="Errors">The error messages of all sources, even for values that another source overrides.</param>
 internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionary<string, string> Sources, IReadOnlyList<string> Errors)
 {
-    public const string Default = "default";
+    public const string DefaultSourceLabel = "default";
 
-    /// <param name="start">The defaults.</param>
+    /// <param name="options">The defaults.</param>
     /// <param name="layers">The sources of settings, from lowest to highest priority.</param>
-    public static EffectiveSettings Resolve(NodeOptions start, params IReadOnlyList<SettingsLayer> layers)
+    public static EffectiveSettings Resolve(NodeOptions options, params IReadOnlyList<SettingsLayer> layers)
     {
         List<string> errors = [.. layers.SelectMany(layer => layer.Errors)];
         Dictionary<string, string> sources = new(StringComparer.Ordinal);
-        foreach (Setting setting in layers.SelectMany(layer => layer.Settings))
+        foreach (RawNodeSetting setting in layers.SelectMany(layer => layer.Settings))
         {
-            if (OptionCatalog.Find(setting.Name)!.TrySet(start, setting.Text, out NodeOptions? changed, out string? error))
-                (start, sources[setting.Name]) = (changed, setting.Source);
+            if (OptionCatalog.Find(setting.Name)!.TrySet(options, setting.Text, out NodeOptions? changed, out string? error))
+                (options, sources[setting.Name]) = (changed, setting.Source);
             else
                 errors.Add($"{setting.Source}: {error}");
         }
         // Validate combinations of options only if each option is valid on its own.
         if (errors.Count == 0)
-            errors.AddRange(OptionCatalog.Apply(start, []).Errors);
-        return new EffectiveSettings(start, sources, errors);
+            errors.AddRange(OptionCatalog.Apply(options, []).Errors);
+        return new EffectiveSettings(options, sources, errors);
     }
 
-    public string SourceOf(string option) => Sources.GetValueOrDefault(option, Default);
+    public string GetSource(string option) => Sources.GetValueOrDefault(option, DefaultSourceLabel);
 }

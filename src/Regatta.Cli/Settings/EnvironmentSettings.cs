@@ -14,35 +14,35 @@ internal static partial class EnvironmentSettings
 
     public static SettingsLayer Read(IReadOnlyDictionary<string, string> environment)
     {
-        List<Setting> settings = [];
+        List<RawNodeSetting> settings = [];
         foreach (OptionDefinition option in OptionCatalog.All)
         {
             if (option.EnvironmentNames.FirstOrDefault(environment.ContainsKey) is { } variable)
-                settings.Add(new Setting(option.Name, environment[variable], "environment variable " + variable));
+                settings.Add(new RawNodeSetting(option.Name, environment[variable], "environment variable " + variable));
         }
-        return new SettingsLayer(settings, [.. Unknown(environment)]);
+        return new SettingsLayer(settings, [.. GetUnknownVariableErrors(environment)]);
     }
 
-    private static IEnumerable<string> Unknown(IReadOnlyDictionary<string, string> environment)
+    private static IEnumerable<string> GetUnknownVariableErrors(IReadOnlyDictionary<string, string> environment)
     {
-        string[] known =
+        string[] knownNames =
         [
             .. OptionCatalog.All.SelectMany(option => option.EnvironmentNames),
-            .. ClientVariables.All,
+            .. CliEnvironmentVariables.All,
         ];
         return environment.Keys
-            .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal) && !known.Contains(name) && !IsFromKubernetes(name)
-                && !IsForTests(name))
+            .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal) && !knownNames.Contains(name) && !IsInjectedByKubernetes(name)
+                && !IsTestVariable(name))
             .Order(StringComparer.Ordinal)
-            .Select(name => $"environment variable {name} is not an option{Suggestions.Question(name, known)}");
+            .Select(name => $"environment variable {name} is not an option{TypoSuggestions.DidYouMean(name, knownNames)}");
     }
 
     // Kubernetes sets variables such as REGATTA_SERVICE_HOST in every pod if a service is named regatta or regatta-something.
-    private static bool IsFromKubernetes(string name) => ServiceVariable().IsMatch(name);
+    private static bool IsInjectedByKubernetes(string name) => KubernetesServiceVarRegex().IsMatch(name);
 
-    private static bool IsForTests(string name) => name.StartsWith("REGATTA_TEST_", StringComparison.Ordinal);
+    private static bool IsTestVariable(string name) => name.StartsWith("REGATTA_TEST_", StringComparison.Ordinal);
 
     [GeneratedRegex("^REGATTA_([A-Z0-9_]+_)?(SERVICE_(HOST|PORT)(_[A-Z0-9_]+)?|PORT(_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?)?)$",
         RegexOptions.CultureInvariant | RegexOptions.NonBacktracking)]
-    private static partial Regex ServiceVariable();
+    private static partial Regex KubernetesServiceVarRegex();
 }

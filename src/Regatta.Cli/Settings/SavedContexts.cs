@@ -25,15 +25,14 @@ internal sealed record SavedContext
 
     public string? TokenFile { get; init; }
 
-    /// <summary>Returns a copy of this context in which unset options are taken from the other context.</summary>
-    public SavedContext Over(SavedContext other) => new()
+    public SavedContext WithDefaults(SavedContext defaults) => new()
     {
-        Endpoints = Endpoints ?? other.Endpoints,
-        Table = Table ?? other.Table,
-        Cert = Cert ?? other.Cert,
-        Key = Key ?? other.Key,
-        Cacert = Cacert ?? other.Cacert,
-        TokenFile = TokenFile ?? other.TokenFile,
+        Endpoints = Endpoints ?? defaults.Endpoints,
+        Table = Table ?? defaults.Table,
+        Cert = Cert ?? defaults.Cert,
+        Key = Key ?? defaults.Key,
+        Cacert = Cacert ?? defaults.Cacert,
+        TokenFile = TokenFile ?? defaults.TokenFile,
     };
 }
 
@@ -44,12 +43,12 @@ internal sealed record SavedContext
 /// <param name="Current">The name of the context in use; empty if there is none.</param>
 internal sealed record SavedContexts(string Current, SortedDictionary<string, SavedContext> All)
 {
-    public const string Variable = "REGATTA_CONTEXT";
+    public const string ContextEnvVar = "REGATTA_CONTEXT";
 
     /// <exception cref="CommandException">The file cannot be read.</exception>
     public static SavedContexts Load(IReadOnlyDictionary<string, string> environment)
     {
-        string path = PathOf(environment);
+        string path = GetFilePath(environment);
         if (!File.Exists(path))
             return new SavedContexts("", new SortedDictionary<string, SavedContext>(StringComparer.Ordinal));
         try
@@ -59,15 +58,16 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         }
         catch (Exception e) when (e is JsonException or IOException or UnauthorizedAccessException)
         {
-            throw CommandException.Usage($"the contexts in {path} cannot be read: {JsonErrors.Describe(e)}", "fix or remove the file");
+            throw CommandException.UsageError(
+                $"the contexts in {path} cannot be read: {JsonErrorFormatter.Describe(e)}", "fix or remove the file");
         }
     }
 
     public void Save(IReadOnlyDictionary<string, string> environment)
     {
-        string path = PathOf(environment);
+        string path = GetFilePath(environment);
         Directory.CreateDirectory(Path.GetDirectoryName(path)!);
-        using AtomicFile file = AtomicFile.Create(path);
+        using AtomicFileWriter file = AtomicFileWriter.Create(path);
         file.Stream.Write(JsonSerializer.SerializeToUtf8Bytes(this, ContextsJson.Default.SavedContexts));
         file.Commit();
     }
@@ -76,28 +76,28 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
     /// Returns the saved contexts, plus a context for each site of <c>regatta dev</c>. If two have the same name, the saved one is used.
     /// </summary>
     public IEnumerable<KeyValuePair<string, SavedContext>> WithDevSites(IReadOnlyDictionary<string, string> environment) =>
-        All.UnionBy(DevManifest.Load(DevManifest.DefaultDirectory(environment))?.Contexts ?? [], static context => context.Key);
+        All.UnionBy(DevManifest.Load(DevManifest.GetDefaultDirectory(environment))?.Contexts ?? [], static context => context.Key);
 
     /// <summary>Looks up a context by name.</summary>
     /// <param name="name">The context's name, or empty for the current context, if any.</param>
     /// <exception cref="CommandException">No context has that name.</exception>
     public SavedContext Find(string name, IReadOnlyDictionary<string, string> environment)
     {
-        string wanted = name.Length > 0 ? name : Current;
-        if (wanted.Length == 0)
+        string contextName = name.Length > 0 ? name : Current;
+        if (contextName.Length == 0)
             return new SavedContext();
-        if (All.TryGetValue(wanted, out SavedContext? saved))
+        if (All.TryGetValue(contextName, out SavedContext? saved))
             return saved;
-        Dictionary<string, SavedContext> known = new(WithDevSites(environment));
-        string? longer = known.Keys.FirstOrDefault(other => other.EndsWith("-" + wanted, StringComparison.Ordinal));
-        return known.GetValueOrDefault(wanted)
-            ?? throw CommandException.Usage(
-                $"there is no context {wanted}{Suggestions.Question(longer ?? wanted, known.Keys)}",
+        Dictionary<string, SavedContext> contexts = new(WithDevSites(environment));
+        string? suffixMatch = contexts.Keys.FirstOrDefault(candidate => candidate.EndsWith("-" + contextName, StringComparison.Ordinal));
+        return contexts.GetValueOrDefault(contextName)
+            ?? throw CommandException.UsageError(
+                $"there is no context {contextName}{TypoSuggestions.DidYouMean(suffixMatch ?? contextName, contexts.Keys)}",
                 "run `regatta context list` to see your contexts");
     }
 
     /// <summary>The directory for the user's settings. Need not exist.</summary>
-    public static string DirectoryOf(IReadOnlyDictionary<string, string> environment)
+    public static string GetConfigDirectory(IReadOnlyDictionary<string, string> environment)
     {
         string? directory = environment.GetValueOrDefault("XDG_CONFIG_HOME");
         // The XDG specification requires that relative paths are ignored.
@@ -113,11 +113,10 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         return Path.Combine(directory, "regatta");
     }
 
-    private static string PathOf(IReadOnlyDictionary<string, string> environment) =>
-        Path.Combine(DirectoryOf(environment), "contexts.json");
+    private static string GetFilePath(IReadOnlyDictionary<string, string> environment) =>
+        Path.Combine(GetConfigDirectory(environment), "contexts.json");
 }
 
-/// <summary>Source-generated JSON serialization for the files that hold contexts.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower,
     DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull, WriteIndented = true)]
 [JsonSerializable(typeof(SavedContexts))]

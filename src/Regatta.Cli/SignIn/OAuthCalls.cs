@@ -7,15 +7,15 @@ namespace Regatta.Cli.SignIn;
 /// <summary>Sends the OAuth requests of Duende.IdentityModel on behalf of a sign-in's client.</summary>
 internal static class OAuthCalls
 {
-    /// <returns>The issuer's reply, which has an <see cref="OAuthError"/> if the request was refused.</returns>
+    /// <returns>The issuer's reply, which has an <see cref="GetOAuthError"/> if the request was refused.</returns>
     /// <exception cref="IssuerException">The issuer did not answer, or not as OAuth prescribes.</exception>
     public static async Task<TReply> SendAsync<TRequest, TReply>(
         this SavedSignIn signIn, Func<TRequest, CancellationToken, Task<TReply>> send, TRequest request, CancellationToken token)
         where TRequest : ProtocolRequest
         where TReply : ProtocolResponse
     {
-        using TRequest owned = request;
-        string url = IssuerClient.RequireSecure(request.Address);
+        using TRequest ownedRequest = request;
+        string url = OidcIssuerClient.RequireSecure(request.Address);
         (request.ClientId, request.ClientSecret) = (signIn.ClientId, signIn.PublicSecret);
         request.ClientCredentialStyle = ClientCredentialStyle.PostBody;
         TReply reply = await send(request, token);
@@ -27,14 +27,13 @@ internal static class OAuthCalls
 
         if (reply.Json is { ValueKind: not JsonValueKind.Object })
             throw new IssuerException($"the identity provider at {url} did not answer with a JSON object");
-        return response.IsSuccessStatusCode || ((int)response.StatusCode < 500 && reply.OAuthError() is not null)
+        return response.IsSuccessStatusCode || ((int)response.StatusCode < 500 && reply.GetOAuthError() is not null)
             ? reply
-            : throw IssuerClient.Unexpected(url, response.StatusCode);
+            : throw OidcIssuerClient.UnexpectedStatusError(url, response.StatusCode);
     }
 
     /// <summary>The reply's error code, or null. The library's own property misses it with Google's HTTP statuses, 428 and 403.</summary>
-    public static string? OAuthError(this ProtocolResponse reply) => reply.Text("error");
+    public static string? GetOAuthError(this ProtocolResponse reply) => reply.GetField("error");
 
-    /// <summary>A field of the reply, or null if it is missing, null or empty.</summary>
-    public static string? Text(this ProtocolResponse reply, string field) => reply.TryGet(field) is { Length: > 0 } text ? text : null;
+    public static string? GetField(this ProtocolResponse reply, string field) => reply.TryGet(field) is { Length: > 0 } text ? text : null;
 }

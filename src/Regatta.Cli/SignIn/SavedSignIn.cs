@@ -7,7 +7,9 @@ using ClientOptions = Regatta.Client.ClientOptions;
 namespace Regatta.Cli.SignIn;
 
 /// <summary>The tokens that <c>regatta login</c> obtained for one account at an OIDC issuer. Immutable.</summary>
-/// <param name="Nodes">The nodes that the account has signed in to; see <see cref="NodesOf"/>. Only they get the ID token.</param>
+/// <param name="Nodes">
+/// The nodes that the account has signed in to; see <see cref="GetNodeIdentifiers"/>. Only they get the ID token.
+/// </param>
 /// <param name="RevocationEndpoint">The issuer's URL for revoking tokens, or null if it has none.</param>
 internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenEndpoint, string? RevocationEndpoint, string[] Nodes)
 {
@@ -28,31 +30,31 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
     /// Identifies each node by its URL and the file of CAs that verifies it. The URL alone is not enough: a forwarded port or a private
     /// address can lead to several deployments.
     /// </summary>
-    public static string[] NodesOf(ClientOptions options)
+    public static string[] GetNodeIdentifiers(ClientOptions options)
     {
-        string authorities = options.Certificates is { Authorities: { Length: > 0 } file } ? " " + Path.GetFullPath(file) : "";
-        return [.. options.Endpoints.Select(endpoint => endpoint.Url(options.Certificates is not null).AbsoluteUri + authorities)];
+        string caSuffix = options.Certificates is { Authorities: { Length: > 0 } file } ? " " + Path.GetFullPath(file) : "";
+        return [.. options.Endpoints.Select(endpoint => endpoint.ToUri(options.Certificates is not null).AbsoluteUri + caSuffix)];
     }
 
     /// <summary>Returns an endpoint that has no TLS although the user did not write http://, or null.</summary>
-    public static Endpoint? PlainByDefault(ClientOptions options) =>
+    public static Endpoint? FindImplicitPlaintextEndpoint(ClientOptions options) =>
         options.Certificates is null ? options.Endpoints.FirstOrDefault(static endpoint => endpoint.UsesTls is null) : null;
 
-    /// <summary>Whether the ID token may be sent to all of these endpoints.</summary>
-    public bool Covers(ClientOptions options) => PlainByDefault(options) is null && !NodesOf(options).Except(Nodes).Any();
+    public bool IsValidFor(ClientOptions options) =>
+        FindImplicitPlaintextEndpoint(options) is null && !GetNodeIdentifiers(options).Except(Nodes).Any();
 
     public bool IsSameAccount(SavedSignIn other) => Issuer == other.Issuer && ClientId == other.ClientId
-        && (IdToken == other.IdToken || (Subject() is { Length: > 0 } subject && subject == other.Subject()));
+        && (IdToken == other.IdToken || (GetSubject() is { Length: > 0 } subject && subject == other.GetSubject()));
 
     /// <summary>
     /// Returns a copy of this sign-in with the tokens from the issuer's reply. The next renewal is scheduled halfway through the ID token's
     /// lifetime.
     /// </summary>
     /// <exception cref="IssuerException">The issuer refused the request, or returned no ID token.</exception>
-    public SavedSignIn With(TokenResponse reply, DateTimeOffset now)
+    public SavedSignIn WithTokens(TokenResponse reply, DateTimeOffset now)
     {
-        if (reply.OAuthError() is not null)
-            throw Refusal(reply);
+        if (reply.GetOAuthError() is not null)
+            throw CreateError(reply);
         try
         {
             JsonWebToken token = new(reply.IdentityToken);
@@ -60,7 +62,7 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
             return this with
             {
                 IdToken = token.EncodedToken,
-                RefreshToken = reply.Text("refresh_token") ?? RefreshToken,
+                RefreshToken = reply.GetField("refresh_token") ?? RefreshToken,
                 Expiry = now + lifetime,
                 RenewAt = now + (lifetime / 2),
             };
@@ -73,12 +75,12 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
         }
     }
 
-    public IssuerException Refusal(ProtocolResponse reply) => new(
-        $"the identity provider {Issuer} refused the request: {reply.OAuthError()}"
-        + (reply.Text("error_description") is { } more ? $" ({more})" : "")
-        + (reply.OAuthError() == "invalid_scope" ? "; an administrator can choose the scopes with access.oidc-scopes" : ""));
+    public IssuerException CreateError(ProtocolResponse reply) => new(
+        $"the identity provider {Issuer} refused the request: {reply.GetOAuthError()}"
+        + (reply.GetField("error_description") is { } description ? $" ({description})" : "")
+        + (reply.GetOAuthError() == "invalid_scope" ? "; an administrator can choose the scopes with access.oidc-scopes" : ""));
 
-    private string? Subject()
+    private string? GetSubject()
     {
         try
         {

@@ -10,10 +10,10 @@ namespace Regatta.Cli.SignIn;
 /// <summary>Stores the user's sign-ins in sign-ins.json, which only the user can read. Safe for concurrent commands.</summary>
 internal sealed class SignInFile(CommandContext context)
 {
-    private static readonly TimeSpan LockPause = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan LongestLockWait = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan LockRetryDelay = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan LockTimeout = TimeSpan.FromSeconds(30);
 
-    private readonly string _path = Path.Combine(SavedContexts.DirectoryOf(context.Environment), "sign-ins.json");
+    private readonly string _path = Path.Combine(SavedContexts.GetConfigDirectory(context.Environment), "sign-ins.json");
 
     public bool Exists => File.Exists(_path);
 
@@ -22,8 +22,10 @@ internal sealed class SignInFile(CommandContext context)
     {
         try
         {
-            List<SavedSignIn>? all = Exists ? JsonSerializer.Deserialize(File.ReadAllBytes(_path), SignInJson.Default.ListSavedSignIn) : [];
-            return all is null || all.Exists(static one => one is null) ? throw new JsonException() : all;
+            List<SavedSignIn>? signIns = Exists
+                ? JsonSerializer.Deserialize(File.ReadAllBytes(_path), SignInJson.Default.ListSavedSignIn)
+                : [];
+            return signIns is null || signIns.Exists(static signIn => signIn is null) ? throw new JsonException() : signIns;
         }
         catch (JsonException e)
         {
@@ -38,31 +40,30 @@ internal sealed class SignInFile(CommandContext context)
     public async Task<IDisposable> LockAsync(CancellationToken cancellationToken)
     {
         Directory.CreateDirectory(Path.GetDirectoryName(_path)!);
-        for (long began = context.Clock.GetTimestamp(); context.Clock.GetElapsedTime(began) < LongestLockWait;)
+        for (long startedAt = context.Clock.GetTimestamp(); context.Clock.GetElapsedTime(startedAt) < LockTimeout;)
         {
-            if (LockFile.TryAcquire(_path + ".lock") is { } held)
-                return held;
-            await Task.Delay(LockPause, context.Clock, cancellationToken);
+            if (LockFile.TryAcquire(_path + ".lock") is { } fileLock)
+                return fileLock;
+            await Task.Delay(LockRetryDelay, context.Clock, cancellationToken);
         }
 
-        throw new IOException($"process {LockFile.Holder(_path + ".lock")} has locked {_path}; resume or end it");
+        throw new IOException($"process {LockFile.ReadOwnerPid(_path + ".lock")} has locked {_path}; resume or end it");
     }
 
     /// <summary>Replaces the file atomically. The caller holds the lock.</summary>
     public void Write(List<SavedSignIn> signIns)
     {
-        string staging = _path + ".tmp";
-        using (FileStream file = FileModes.OpenPrivate(staging, FileMode.Create, FileShare.None))
+        string tempPath = _path + ".tmp";
+        using (FileStream file = FileModes.OpenPrivate(tempPath, FileMode.Create, FileShare.None))
         {
             file.Write(JsonSerializer.SerializeToUtf8Bytes(signIns, SignInJson.Default.ListSavedSignIn));
-            DurableFile.Sync(file.SafeFileHandle, staging);
+            DurableFile.Sync(file.SafeFileHandle, tempPath);
         }
 
-        FileSystem.Replace(staging, _path);
+        FileSystem.Replace(tempPath, _path);
     }
 }
 
-/// <summary>Source-generated JSON serialization for <see cref="SignInFile"/>.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower, WriteIndented = true, RespectNullableAnnotations = true,
     RespectRequiredConstructorParameters = true)]

@@ -5,14 +5,13 @@ namespace Regatta.Core.Apply;
 /// The commands, encoded by <c>EntryWriter</c>. Empty for a new leader's no-op entry and for configuration entries.
 /// </param>
 /// <param name="Results">Receives the results of the entry's commands, in order; null if no caller on this node waits for them.</param>
-public readonly record struct CommittedEntry(long Index, long Term, ReadOnlyMemory<byte> Payload, ICommandResults? Results);
+public readonly record struct CommittedEntry(long Index, long Term, ReadOnlyMemory<byte> Payload, ICommandResultSink? Results);
 
 /// <summary>
 /// Collects the results of a Raft entry's commands while the entry is applied. Implementations must hold the results back from clients
 /// until the entry's changes have been written to the store.
 /// </summary>
-public interface ICommandResults
+public interface ICommandResultSink
 {
-    /// <param name="position">Position of the command in its entry, from 0.</param>
     void Set(int position, CommandResult result);
 }

@@ -26,39 +26,39 @@ internal sealed class PendingWrites
     /// The largest number of keys for which <c>Clear</c> reuses the dictionary. A larger dictionary is replaced, because its capacity would
     /// make every later <c>Clear</c> slow.
     /// </summary>
-    private const int KeptCapacity = 1 << 14;
+    private const int MaxRetainedCapacity = 1 << 14;
 
-    private Dictionary<ReadOnlyMemory<byte>, int> _slots;
-    private Dictionary<ReadOnlyMemory<byte>, int>.AlternateLookup<ReadOnlySpan<byte>> _bySpan;
+    private Dictionary<ReadOnlyMemory<byte>, int> _slotsByKey;
+    private Dictionary<ReadOnlyMemory<byte>, int>.AlternateLookup<ReadOnlySpan<byte>> _slotsBySpan;
     private PendingRecord[] _records = new PendingRecord[64];
     private int _count;
 
-    private readonly Comparison<int> _byKey;
+    private readonly Comparison<int> _compareByKey;
     /// <summary>
     /// The sorted index: positions in <c>_records</c>, in key order. It omits records that a range delete has removed, and records added
-    /// since the last sort (those from <c>_merged</c> onward).
+    /// since the last sort (those from <c>_indexedRecordCount</c> onward).
     /// </summary>
-    private int[] _order = [];
-    private int[] _fresh = [];
-    private int _ordered;
-    private int _merged;
+    private int[] _sortedSlots = [];
+    private int[] _unmergedSlots = [];
+    private int _sortedCount;
+    private int _indexedRecordCount;
 
     public PendingWrites()
     {
-        _slots = new Dictionary<ReadOnlyMemory<byte>, int>(KeyComparer.Instance);
-        _bySpan = _slots.GetAlternateLookup<ReadOnlySpan<byte>>();
-        _byKey = (left, right) => _records[left].Key.Span.SequenceCompareTo(_records[right].Key.Span);
+        _slotsByKey = new Dictionary<ReadOnlyMemory<byte>, int>(KeyComparer.Instance);
+        _slotsBySpan = _slotsByKey.GetAlternateLookup<ReadOnlySpan<byte>>();
+        _compareByKey = (left, right) => _records[left].Key.Span.SequenceCompareTo(_records[right].Key.Span);
     }
 
     public int Count => _count;
 
     /// <summary>
-    /// Returns the index of the key's pending record. If there is none, adds one and sets <paramref name="known"/> to false.
+    /// Returns the index of the key's pending record. If there is none, adds one and sets <paramref name="existed"/> to false.
     /// </summary>
-    public int Slot(ReadOnlyMemory<byte> key, out bool known)
+    public int GetOrAddSlot(ReadOnlyMemory<byte> key, out bool existed)
     {
-        ref int slot = ref CollectionsMarshal.GetValueRefOrAddDefault(_slots, key, out known);
-        if (!known)
+        ref int slot = ref CollectionsMarshal.GetValueRefOrAddDefault(_slotsByKey, key, out existed);
+        if (!existed)
         {
             if (_count == _records.Length)
                 Array.Resize(ref _records, 2 * _count);
@@ -72,10 +72,10 @@ internal sealed class PendingWrites
     public bool TryFind(ReadOnlySpan<byte> key, out int slot)
     {
         slot = -1;
-        return _count > 0 && _bySpan.TryGetValue(key, out slot);
+        return _count > 0 && _slotsBySpan.TryGetValue(key, out slot);
     }
 
-    /// <summary>The pending record at an index. The reference is valid until the next call to <see cref="Slot"/>.</summary>
+    /// <summary>The pending record at an index. The reference is valid until the next call to <see cref="GetOrAddSlot"/>.</summary>
     public ref PendingRecord this[int slot] => ref _records[slot];
 
     /// <summary>
@@ -86,16 +86,16 @@ internal sealed class PendingWrites
     {
         int first = LowerBound(range.Start.Span);
         int end = first;
-        for (; end < _ordered && range.Contains(_records[_order[end]].Key.Span); end++)
+        for (; end < _sortedCount && range.Contains(_records[_sortedSlots[end]].Key.Span); end++)
         {
-            ref PendingRecord record = ref _records[_order[end]];
+            ref PendingRecord record = ref _records[_sortedSlots[end]];
             record.Exists = false;
             record.Value = default;
-            _slots.Remove(record.Key);
+            _slotsByKey.Remove(record.Key);
         }
 
-        Array.Copy(_order, end, _order, first, _ordered - end);
-        _ordered -= end - first;
+        Array.Copy(_sortedSlots, end, _sortedSlots, first, _sortedCount - end);
+        _sortedCount -= end - first;
     }
 
     /// <summary>
@@ -104,75 +104,75 @@ internal sealed class PendingWrites
     /// </summary>
     public int LowerBound(ReadOnlySpan<byte> key)
     {
-        Order();
-        return Search(key, _ordered);
+        UpdateSortedIndex();
+        return BinarySearch(key, _sortedCount);
     }
 
     /// <summary>
     /// Converts a position in key order to an index into <c>_records</c>. Returns -1 if the position is past the end. Keys added since the
     /// last call to <c>LowerBound</c> are not included.
     /// </summary>
-    public int SlotAt(int position) => position < _ordered ? _order[position] : -1;
+    public int SlotAt(int position) => position < _sortedCount ? _sortedSlots[position] : -1;
 
     public void Clear()
     {
         Array.Clear(_records, 0, _count);
-        if (_count > KeptCapacity)
+        if (_count > MaxRetainedCapacity)
         {
-            _slots = new Dictionary<ReadOnlyMemory<byte>, int>(KeyComparer.Instance);
-            _bySpan = _slots.GetAlternateLookup<ReadOnlySpan<byte>>();
+            _slotsByKey = new Dictionary<ReadOnlyMemory<byte>, int>(KeyComparer.Instance);
+            _slotsBySpan = _slotsByKey.GetAlternateLookup<ReadOnlySpan<byte>>();
             _records = new PendingRecord[64];
-            _order = [];
-            _fresh = [];
+            _sortedSlots = [];
+            _unmergedSlots = [];
         }
         else
         {
-            _slots.Clear();
+            _slotsByKey.Clear();
         }
 
         _count = 0;
-        _ordered = 0;
-        _merged = 0;
+        _sortedCount = 0;
+        _indexedRecordCount = 0;
     }
 
     /// <summary>Sorts the newly added keys and merges them into the sorted index in place, from back to front.</summary>
-    private void Order()
+    private void UpdateSortedIndex()
     {
-        int added = _count - _merged;
-        if (added == 0)
+        int addedCount = _count - _indexedRecordCount;
+        if (addedCount == 0)
             return;
-        if (_order.Length < _count)
-            Array.Resize(ref _order, _records.Length);
-        if (_fresh.Length < added)
-            _fresh = new int[Math.Max(added, 2 * _fresh.Length)];
+        if (_sortedSlots.Length < _count)
+            Array.Resize(ref _sortedSlots, _records.Length);
+        if (_unmergedSlots.Length < addedCount)
+            _unmergedSlots = new int[Math.Max(addedCount, 2 * _unmergedSlots.Length)];
 
-        for (int i = 0; i < added; i++)
-            _fresh[i] = _merged + i;
-        _fresh.AsSpan(0, added).Sort(_byKey);
+        for (int i = 0; i < addedCount; i++)
+            _unmergedSlots[i] = _indexedRecordCount + i;
+        _unmergedSlots.AsSpan(0, addedCount).Sort(_compareByKey);
 
-        int hole = _ordered + added;
-        int unmoved = _ordered;
-        for (int i = added - 1; i >= 0; i--)
+        int writePosition = _sortedCount + addedCount;
+        int unmovedCount = _sortedCount;
+        for (int i = addedCount - 1; i >= 0; i--)
         {
-            int position = Search(_records[_fresh[i]].Key.Span, unmoved);
-            int moved = unmoved - position;
-            Array.Copy(_order, position, _order, hole - moved, moved);
-            hole -= moved + 1;
-            _order[hole] = _fresh[i];
-            unmoved = position;
+            int position = BinarySearch(_records[_unmergedSlots[i]].Key.Span, unmovedCount);
+            int movedCount = unmovedCount - position;
+            Array.Copy(_sortedSlots, position, _sortedSlots, writePosition - movedCount, movedCount);
+            writePosition -= movedCount + 1;
+            _sortedSlots[writePosition] = _unmergedSlots[i];
+            unmovedCount = position;
         }
 
-        _ordered += added;
-        _merged = _count;
+        _sortedCount += addedCount;
+        _indexedRecordCount = _count;
     }
 
-    private int Search(ReadOnlySpan<byte> key, int end)
+    private int BinarySearch(ReadOnlySpan<byte> key, int end)
     {
         int low = 0;
         while (low < end)
         {
             int middle = (low + end) >>> 1;
-            if (_records[_order[middle]].Key.Span.SequenceCompareTo(key) < 0)
+            if (_records[_sortedSlots[middle]].Key.Span.SequenceCompareTo(key) < 0)
                 low = middle + 1;
             else
                 end = middle;

@@ -22,7 +22,7 @@ namespace Regatta.Core.Changes;
 /// <code>
 /// Keys that a range delete removed:
 ///   [format 2] [index of the range delete among the changes], then for each key: [key] [mod revision]
-/// Copies of overwritten or deleted values (see <see cref="ITableStore.SavesBefore"/>):
+/// Copies of overwritten or deleted values (see <see cref="ITableStore.SaveValuesBeforeRevision"/>):
 ///   [format 3], then for each key: [key] [value] [create revision] [mod revision] [version]
 /// </code>
 /// Lengths and numbers are varints. Ranges are encoded as in Raft entries. The chain hash covers only the changes; everything else may
@@ -32,22 +32,22 @@ namespace Regatta.Core.Changes;
 public static class ChangeCodec
 {
     internal const byte Format = 2;
-    internal const byte SavedFormat = 3;
+    internal const byte PreviousValuesFormat = 3;
     internal const byte OriginFormat = 4;
     internal const int HeaderBytes = 1 + ChainHash.Bytes;
 
-    internal const byte Put = 1;
-    internal const byte Delete = 2;
-    internal const byte DeleteRange = 3;
-    internal const byte Epoch = 4;
-    internal const byte LeasedPut = 5;
-    internal const byte Break = 6;
-    internal const byte Release = 7;
+    internal const byte PutTag = 1;
+    internal const byte DeleteTag = 2;
+    internal const byte DeleteRangeTag = 3;
+    internal const byte EpochTag = 4;
+    internal const byte LeasedPutTag = 5;
+    internal const byte HistoryBreakTag = 6;
+    internal const byte StagedReleaseTag = 7;
 
     /// <summary>Decodes a revision's main changelog record (part 0), which holds its changes.</summary>
     public static ChangeRecord Read(ReadOnlyMemory<byte> record)
     {
-        ChainHash chain = ReadChain(record);
+        ChainHash chain = ReadChainHash(record);
         var reader = new ByteReader(record[HeaderBytes..EndOfChanges(record.Span)], "Changelog record");
         var changes = ImmutableArray.CreateBuilder<Change>();
         while (reader.Remaining > 0)
@@ -59,11 +59,12 @@ public static class ChangeCodec
     /// Returns the preceding revision if the record is a history break or a release, and null otherwise. These two kinds of record store it
     /// because they skip revision numbers.
     /// </summary>
-    public static long? ReadPrevious(ReadOnlySpan<byte> record)
+    public static long? ReadPreviousRevision(ReadOnlySpan<byte> record)
     {
-        const int LongestVarint = 10;
-        return record.Length > HeaderBytes && record[HeaderBytes..EndOfChanges(record)] is [Break or Release, .. var fields]
-            ? new ByteReader(fields[..Math.Min(fields.Length, LongestVarint)].ToArray(), "Changelog record").Natural()
+        const int MaxVarintBytes = 10;
+        return record.Length > HeaderBytes
+            && record[HeaderBytes..EndOfChanges(record)] is [HistoryBreakTag or StagedReleaseTag, .. var fields]
+            ? new ByteReader(fields[..Math.Min(fields.Length, MaxVarintBytes)].ToArray(), "Changelog record").ReadNonNegative()
             : null;
     }
 
@@ -71,22 +72,22 @@ public static class ChangeCodec
     /// Whether a changelog record passes the <c>parts</c> filter. Part 0, which holds the revision's changes, always passes. The filter
     /// applies only to the extra records, which hold removed keys or old values.
     /// </summary>
-    public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
+    public static bool MatchesFilter(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
         part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
 
     /// <summary>
     /// Decodes a changelog record that holds copies of overwritten or deleted values. Returns an empty array for any other kind of record.
     /// </summary>
-    public static ImmutableArray<KeyRecord> ReadSaved(ReadOnlyMemory<byte> part)
+    public static ImmutableArray<KeyRecord> ReadPreviousValues(ReadOnlyMemory<byte> part)
     {
-        if (part.Span is not [SavedFormat, ..])
+        if (part.Span is not [PreviousValuesFormat, ..])
             return [];
         var reader = new ByteReader(part[1..], "Changelog part");
         var records = ImmutableArray.CreateBuilder<KeyRecord>();
         while (reader.Remaining > 0)
         {
-            ReadOnlyMemory<byte> key = reader.Bytes();
-            ReadOnlyMemory<byte> value = reader.Bytes();
+            ReadOnlyMemory<byte> key = reader.ReadBytes();
+            ReadOnlyMemory<byte> value = reader.ReadBytes();
             records.Add(new KeyRecord(key, RecordHeaderEncoding.Read(ref reader), value));
         }
 
@@ -106,25 +107,25 @@ public static class ChangeCodec
     public static RemovedKeys ReadRemovedKeys(ReadOnlyMemory<byte> part)
     {
         ByteReader reader = Open(part, "Changelog part");
-        ulong position = reader.Varint();
+        ulong position = reader.ReadVarint();
         if (position > int.MaxValue)
-            throw reader.Corrupt("the position of the change is out of range");
+            throw reader.CorruptionError("the position of the change is out of range");
         var keys = ImmutableArray.CreateBuilder<RemovedKey>();
         while (reader.Remaining > 0)
-            keys.Add(new RemovedKey(reader.Bytes(), reader.Natural()));
+            keys.Add(new RemovedKey(reader.ReadBytes(), reader.ReadNonNegative()));
         return new RemovedKeys((int)position, keys.DrainToImmutable());
     }
 
     /// <summary>Decodes only the history hash of a revision's main changelog record, which is cheaper than <see cref="Read"/>.</summary>
-    public static ChainHash ReadChain(ReadOnlyMemory<byte> record) =>
-        ChainHash.ReadFrom(Open(record, "Changelog record").Fixed(ChainHash.Bytes));
+    public static ChainHash ReadChainHash(ReadOnlyMemory<byte> record) =>
+        ChainHash.ReadFrom(Open(record, "Changelog record").ReadFixed(ChainHash.Bytes));
 
     /// <summary>
     /// Whether the record's stored hash equals the hash computed from <paramref name="previous"/>, <paramref name="revision"/> and the
     /// record's changes.
     /// </summary>
-    public static bool Continues(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
-        ReadChain(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
+    public static bool ContinuesChain(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
+        ReadChainHash(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
 
     private static int EndOfChanges(ReadOnlySpan<byte> record)
     {
@@ -135,42 +136,43 @@ public static class ChangeCodec
         return end >= HeaderBytes ? (int)end : throw new InvalidDataException("Changelog record is damaged: its origin is too long.");
     }
 
-    private static ByteReader Open(ReadOnlyMemory<byte> source, string what)
+    private static ByteReader Open(ReadOnlyMemory<byte> source, string description)
     {
-        var reader = new ByteReader(source, what);
-        byte format = reader.Byte();
-        return format is Format or OriginFormat ? reader : throw reader.Corrupt($"format {format} is unknown");
+        var reader = new ByteReader(source, description);
+        byte format = reader.ReadByte();
+        return format is Format or OriginFormat ? reader : throw reader.CorruptionError($"format {format} is unknown");
     }
 
     private static Change ReadChange(ref ByteReader reader)
     {
-        byte kind = reader.Byte();
+        byte kind = reader.ReadByte();
         return kind switch
         {
-            Put => ReadPut(ref reader),
-            LeasedPut => ReadLeasedPut(ref reader),
-            Delete => new Change.Delete(reader.Bytes(), reader.Natural()),
-            DeleteRange => new Change.DeleteRange(KeyRangeEncoding.Read(ref reader), reader.Natural()),
-            Epoch => new Change.Epoch(CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
-            Break => new Change.Break(
-                reader.Natural(), reader.Natural(), CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
-            Release => new Change.Release(ReleaseEncoding.Read(ref reader)),
-            _ => throw reader.Corrupt($"unknown kind of change {kind}"),
+            PutTag => ReadPut(ref reader),
+            LeasedPutTag => ReadLeasedPut(ref reader),
+            DeleteTag => new Change.Delete(reader.ReadBytes(), reader.ReadNonNegative()),
+            DeleteRangeTag => new Change.DeleteRange(KeyRangeEncoding.Read(ref reader), reader.ReadNonNegative()),
+            EpochTag => new Change.Epoch(CommandEncoding.ReadEpoch(ref reader), CommandEncoding.ReadIncarnation(ref reader)),
+            HistoryBreakTag => new Change.Break(
+                reader.ReadNonNegative(), reader.ReadNonNegative(), CommandEncoding.ReadEpoch(ref reader),
+                CommandEncoding.ReadIncarnation(ref reader)),
+            StagedReleaseTag => new Change.Release(ReleaseEncoding.Read(ref reader)),
+            _ => throw reader.CorruptionError($"unknown kind of change {kind}"),
         };
     }
 
     private static Change.Put ReadLeasedPut(ref ByteReader reader)
     {
-        (long lease, long ttl) = (reader.Signed(), reader.Natural());
+        (long lease, long ttl) = (reader.ReadSigned(), reader.ReadNonNegative());
         return ReadPut(ref reader) with { Lease = lease, LeaseTtl = ttl };
     }
 
     private static Change.Put ReadPut(ref ByteReader reader)
     {
-        ReadOnlyMemory<byte> key = reader.Bytes();
-        ReadOnlyMemory<byte> value = reader.Bytes();
-        long created = reader.Natural();
-        long version = reader.Natural();
-        return new Change.Put(key, value, created, version, version > 1 ? reader.Natural() : 0);
+        ReadOnlyMemory<byte> key = reader.ReadBytes();
+        ReadOnlyMemory<byte> value = reader.ReadBytes();
+        long createRevision = reader.ReadNonNegative();
+        long version = reader.ReadNonNegative();
+        return new Change.Put(key, value, createRevision, version, version > 1 ? reader.ReadNonNegative() : 0);
     }
 }

@@ -15,8 +15,8 @@ public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Change
     {
         [] => new DummyCommand(),
         [Change.Put { Lease: 0 } put] => new PutCommand(put.Key, put.Value, WantPrevious: false),
-        [Change.Epoch epoch] => new EpochCommand(epoch.Begun, epoch.Incarnation),
-        [Change.Break jump] => new BreakCommand(jump.Revision, jump.Begun, jump.Incarnation),
+        [Change.Epoch epoch] => new EpochCommand(epoch.NewEpoch, epoch.Incarnation),
+        [Change.Break historyBreak] => new BreakCommand(historyBreak.Revision, historyBreak.NewEpoch, historyBreak.Incarnation),
         [Change.Release release, .. var changes] => release.Command with { Operations = [.. changes.Select(ToOperation)] },
         _ => new TxnCommand([], [.. Changes.Select(ToOperation)], []),
     };
@@ -41,8 +41,8 @@ public abstract record Change
     /// <summary>A key was created or overwritten.</summary>
     /// <param name="CreateRevision">The key's create revision after the put; for a new key, the revision of this change.</param>
     /// <param name="Version">The key's version after the put.</param>
-    /// <param name="Replaced">Mod revision of the replaced record; 0 for a new key.</param>
-    public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long Replaced)
+    /// <param name="PrevModRevision">Mod revision of the replaced record; 0 for a new key.</param>
+    public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long PrevModRevision)
         : Change
     {
         /// <summary>The id of the key's lease, or 0 if it has none.</summary>
@@ -57,27 +57,27 @@ public abstract record Change
     }
 
     /// <summary>An existing key was removed by a single-key delete.</summary>
-    /// <param name="Replaced">The key's mod revision before it was deleted.</param>
-    public sealed record Delete(ReadOnlyMemory<byte> Key, long Replaced) : Change;
+    /// <param name="PrevModRevision">The key's mod revision before it was deleted.</param>
+    public sealed record Delete(ReadOnlyMemory<byte> Key, long PrevModRevision) : Change;
 
     /// <summary>
     /// A non-empty range was deleted. The deleted keys are stored separately, as <c>RemovedKeys</c> of the same revision.
     /// </summary>
-    /// <param name="Removed">Number of deleted keys.</param>
-    public sealed record DeleteRange(KeyRange Range, long Removed) : Change;
+    /// <param name="DeletedCount">Number of deleted keys.</param>
+    public sealed record DeleteRange(KeyRange Range, long DeletedCount) : Change;
 
     /// <summary>The leader site changed, which starts a new epoch. This is always the only change in its revision.</summary>
     /// <param name="Incarnation">
     /// Identifies the table whose leader site changed. Any other table that replays this change records it, but keeps its own epoch.
     /// </param>
-    public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
+    public sealed record Epoch(SiteEpoch NewEpoch, Incarnation Incarnation) : Change;
 
     /// <summary>
     /// A history break made the table's revision jump ahead (see <see cref="BreakCommand"/>). This is always the only change in its
     /// revision.
     /// </summary>
-    /// <param name="Previous">The table's last revision before the jump.</param>
-    public sealed record Break(long Previous, long Revision, SiteEpoch Begun, Incarnation Incarnation) : Change;
+    /// <param name="PreviousRevision">The table's last revision before the jump.</param>
+    public sealed record Break(long PreviousRevision, long Revision, SiteEpoch NewEpoch, Incarnation Incarnation) : Change;
 
     /// <summary>
     /// Marks a revision as written by a <see cref="ReleaseCommand"/>. The command's puts and deletes follow as separate changes.
@@ -92,6 +92,4 @@ public abstract record Change
 /// <param name="Position">Index of the range delete among the changes of its revision, from 0.</param>
 public sealed record RemovedKeys(int Position, ImmutableArray<RemovedKey> Keys);
 
-/// <summary>One key that a range delete removed.</summary>
-/// <param name="Replaced">Mod revision of the deleted record.</param>
-public readonly record struct RemovedKey(ReadOnlyMemory<byte> Key, long Replaced);
+public readonly record struct RemovedKey(ReadOnlyMemory<byte> Key, long PrevModRevision);

@@ -19,141 +19,138 @@ internal sealed class ChangeWriter
     /// <summary>
     /// Limits how many bytes of old values one write batch copies to the changelog, to bound its memory use. Further old values are not
     /// copied. Only a very large Raft entry can reach the limit, because a batch stops accepting entries well below it (see
-    /// <see cref="Apply.TableStep.IsFull"/>).
+    /// <see cref="Apply.CommandExecutor.IsBatchFull"/>).
     /// </summary>
-    public const int MaxSavedBytes = 64 << 20;
+    public const int MaxPreviousValueBytes = 64 << 20;
 
     // The hash input is [previous hash][revision][operations], and the stored record is [format][hash][operations]. They share one buffer
     // to avoid copying the operations: after hashing, the record's header overwrites the bytes just before them.
-    private const int HashedHead = ChainHash.Bytes + sizeof(long);
-    private const int RecordStart = HashedHead - ChangeCodec.HeaderBytes;
+    private const int HashPrefixBytes = ChainHash.Bytes + sizeof(long);
+    private const int RecordStart = HashPrefixBytes - ChangeCodec.HeaderBytes;
 
     private readonly ByteWriter _record = new(8192);
-    private readonly ByteWriter _removed = new(1024);
-    private readonly ByteWriter _saved = new(1024);
-    private int _changes;
-    private int _parts;
+    private readonly ByteWriter _removedKeys = new(1024);
+    private readonly ByteWriter _previousValues = new(1024);
+    private int _changeCount;
+    private int _partCount;
 
     /// <summary>Bytes of overwritten or deleted records copied to the changelog in the current write batch.</summary>
-    public long SavedBytes { get; private set; }
+    public long PreviousValueBytes { get; private set; }
 
-    /// <summary>Whether no change has been recorded for the current revision yet.</summary>
-    public bool IsEmpty => _changes == 0;
+    public bool IsEmpty => _changeCount == 0;
 
     /// <summary>About how many bytes the keys of range deletes have added to the current write batch.</summary>
-    public long RemovedBytes { get; private set; }
+    public long RemovedKeyBytes { get; private set; }
 
-    public void BeginStep() => SavedBytes = RemovedBytes = 0;
+    public void BeginBatch() => PreviousValueBytes = RemovedKeyBytes = 0;
 
     /// <summary>Frees the record buffer if it has grown large. Called after each write batch.</summary>
-    public void Trim() => _record.Reset();
+    public void TrimBuffer() => _record.Reset();
 
     public void Begin(ChainHash previous, long revision)
     {
         _record.Reset();
-        _changes = 0;
-        _parts = 0;
-        Span<byte> head = _record.Take(HashedHead);
-        previous.WriteTo(head);
-        BinaryPrimitives.WriteInt64LittleEndian(head[ChainHash.Bytes..], revision);
+        _changeCount = 0;
+        _partCount = 0;
+        Span<byte> hashPrefix = _record.Reserve(HashPrefixBytes);
+        previous.WriteTo(hashPrefix);
+        BinaryPrimitives.WriteInt64LittleEndian(hashPrefix[ChainHash.Bytes..], revision);
     }
 
-    /// <param name="replaced">The mod revision of the overwritten record, or 0 if the key is new.</param>
+    /// <param name="prevModRevision">The mod revision of the overwritten record, or 0 if the key is new.</param>
     /// <param name="leaseTtl">The TTL of the key's lease, in seconds. Ignored if the key has no lease.</param>
-    public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in RecordHeader header, long replaced, long leaseTtl)
+    public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in RecordHeader header, long prevModRevision, long leaseTtl)
     {
-        _record.Byte(header.Lease == 0 ? ChangeCodec.Put : ChangeCodec.LeasedPut);
+        _record.WriteByte(header.Lease == 0 ? ChangeCodec.PutTag : ChangeCodec.LeasedPutTag);
         if (header.Lease != 0)
         {
-            _record.Signed(header.Lease);
-            _record.Varint((ulong)leaseTtl);
+            _record.WriteSigned(header.Lease);
+            _record.WriteVarint((ulong)leaseTtl);
         }
 
-        _record.Bytes(key.Span);
-        _record.Bytes(value.Span);
-        _record.Varint((ulong)header.CreateRevision);
-        _record.Varint((ulong)header.Version);
+        _record.WriteBytes(key.Span);
+        _record.WriteBytes(value.Span);
+        _record.WriteVarint((ulong)header.CreateRevision);
+        _record.WriteVarint((ulong)header.Version);
         if (header.Version > 1)
-            _record.Varint((ulong)replaced);
-        _changes++;
+            _record.WriteVarint((ulong)prevModRevision);
+        _changeCount++;
     }
 
-    /// <param name="replaced">Mod revision of the deleted record.</param>
-    public void Delete(ReadOnlyMemory<byte> key, long replaced)
+    public void Delete(ReadOnlyMemory<byte> key, long prevModRevision)
     {
-        _record.Byte(ChangeCodec.Delete);
-        _record.Bytes(key.Span);
-        _record.Varint((ulong)replaced);
-        _changes++;
+        _record.WriteByte(ChangeCodec.DeleteTag);
+        _record.WriteBytes(key.Span);
+        _record.WriteVarint((ulong)prevModRevision);
+        _changeCount++;
     }
 
     /// <summary>Copies an overwritten or deleted record to the changelog, so that its old value stays readable.</summary>
-    public void Save(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value, ITableBatch batch, long revision)
+    public void SavePreviousValue(
+        ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value, ITableBatch batch, long revision)
     {
-        if (SavedBytes > MaxSavedBytes)
+        if (PreviousValueBytes > MaxPreviousValueBytes)
             return;
-        SavedBytes += key.Length + value.Length;
-        if (_saved.Length == 0)
-            _saved.Byte(ChangeCodec.SavedFormat);
-        _saved.Bytes(key);
-        _saved.Bytes(value);
-        _saved.Varint((ulong)header.CreateRevision);
-        _saved.Varint((ulong)header.ModRevision);
-        RecordHeaderEncoding.WriteVersion(_saved, header);
-        if (_saved.Length >= PartBytes)
-            AppendPart(_saved, batch, revision);
+        PreviousValueBytes += key.Length + value.Length;
+        if (_previousValues.Length == 0)
+            _previousValues.WriteByte(ChangeCodec.PreviousValuesFormat);
+        _previousValues.WriteBytes(key);
+        _previousValues.WriteBytes(value);
+        _previousValues.WriteVarint((ulong)header.CreateRevision);
+        _previousValues.WriteVarint((ulong)header.ModRevision);
+        RecordHeaderEncoding.WriteVersion(_previousValues, header);
+        if (_previousValues.Length >= PartBytes)
+            AppendPart(_previousValues, batch, revision);
     }
 
     /// <summary>Records a key that the current range delete removes. The keys are added to the batch in chunks.</summary>
-    /// <param name="replaced">Mod revision of the deleted record.</param>
-    public void Removed(ReadOnlySpan<byte> key, long replaced, ITableBatch batch, long revision)
+    /// <param name="prevModRevision">Mod revision of the deleted record.</param>
+    public void AddRemovedKey(ReadOnlySpan<byte> key, long prevModRevision, ITableBatch batch, long revision)
     {
-        if (_removed.Length == 0)
+        if (_removedKeys.Length == 0)
         {
-            _removed.Byte(ChangeCodec.Format);
-            _removed.Varint((uint)_changes);
+            _removedKeys.WriteByte(ChangeCodec.Format);
+            _removedKeys.WriteVarint((uint)_changeCount);
         }
 
-        RemovedBytes += key.Length + PageSize.RecordBytes;
-        _removed.Bytes(key);
-        _removed.Varint((ulong)replaced);
-        if (_removed.Length >= PartBytes)
-            AppendPart(_removed, batch, revision);
+        RemovedKeyBytes += key.Length + PageSize.RecordOverheadBytes;
+        _removedKeys.WriteBytes(key);
+        _removedKeys.WriteVarint((ulong)prevModRevision);
+        if (_removedKeys.Length >= PartBytes)
+            AppendPart(_removedKeys, batch, revision);
     }
 
-    /// <summary>Records a range delete. Pass each of its keys to <see cref="Removed"/> first.</summary>
-    public void DeleteRange(KeyRange range, long removed, ITableBatch batch, long revision)
+    /// <summary>Records a range delete. Pass each of its keys to <see cref="AddRemovedKey"/> first.</summary>
+    public void DeleteRange(KeyRange range, long deletedCount, ITableBatch batch, long revision)
     {
-        if (_removed.Length > 0)
-            AppendPart(_removed, batch, revision);
-        _record.Byte(ChangeCodec.DeleteRange);
+        if (_removedKeys.Length > 0)
+            AppendPart(_removedKeys, batch, revision);
+        _record.WriteByte(ChangeCodec.DeleteRangeTag);
         KeyRangeEncoding.Write(_record, range);
-        _record.Varint((ulong)removed);
-        _changes++;
+        _record.WriteVarint((ulong)deletedCount);
+        _changeCount++;
     }
 
-    public void Epoch(EpochCommand command)
+    public void WriteEpoch(EpochCommand command)
     {
-        _record.Byte(ChangeCodec.Epoch);
+        _record.WriteByte(ChangeCodec.EpochTag);
         CommandEncoding.Write(_record, command);
-        _changes++;
+        _changeCount++;
     }
 
-    /// <summary>Records a history break.</summary>
-    /// <param name="previous">The table's last revision before the break.</param>
-    public void Break(BreakCommand command, long previous)
+    public void WriteHistoryBreak(BreakCommand command, long previousRevision)
     {
-        _record.Byte(ChangeCodec.Break);
-        _record.Varint((ulong)previous);
+        _record.WriteByte(ChangeCodec.HistoryBreakTag);
+        _record.WriteVarint((ulong)previousRevision);
         CommandEncoding.Write(_record, command);
-        _changes++;
+        _changeCount++;
     }
 
-    public void Release(ReleaseCommand command)
+    public void WriteStagedRelease(ReleaseCommand command)
     {
-        _record.Byte(ChangeCodec.Release);
+        _record.WriteByte(ChangeCodec.StagedReleaseTag);
         ReleaseEncoding.Write(_record, command);
-        _changes++;
+        _changeCount++;
     }
 
     /// <summary>
@@ -162,18 +159,18 @@ internal sealed class ChangeWriter
     /// <param name="origin">The author and time of the write, or null if unknown.</param>
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)
     {
-        if (_saved.Length > 0)
-            AppendPart(_saved, batch, revision);
+        if (_previousValues.Length > 0)
+            AppendPart(_previousValues, batch, revision);
         var chain = new ChainHash(XxHash128.HashToUInt128(_record.Written));
         if (origin is not null)
         {
             int start = _record.Length;
             CommandEncoding.Write(_record, origin);
             int length = _record.Length - start;
-            BinaryPrimitives.WriteInt32LittleEndian(_record.Take(sizeof(uint)), length);
+            BinaryPrimitives.WriteInt32LittleEndian(_record.Reserve(sizeof(uint)), length);
         }
 
-        Span<byte> header = _record.Patch(RecordStart, ChangeCodec.HeaderBytes);
+        Span<byte> header = _record.SliceWritten(RecordStart, ChangeCodec.HeaderBytes);
         header[0] = origin is null ? ChangeCodec.Format : ChangeCodec.OriginFormat;
         chain.WriteTo(header[1..]);
         batch.AppendChange(revision, 0, _record.Written[RecordStart..]);
@@ -182,7 +179,7 @@ internal sealed class ChangeWriter
 
     private void AppendPart(ByteWriter part, ITableBatch batch, long revision)
     {
-        batch.AppendChange(revision, ++_parts, part.Written);
+        batch.AppendChange(revision, ++_partCount, part.Written);
         part.Reset();
     }
 }

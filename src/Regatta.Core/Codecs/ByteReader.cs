@@ -6,7 +6,7 @@ namespace Regatta.Core.Codecs;
 /// Decodes data written by <see cref="ByteWriter"/>. Byte strings are returned as slices of the source, without copying. Invalid data
 /// causes an <see cref="InvalidDataException"/> that reports the byte offset.
 /// </summary>
-internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
+internal ref struct ByteReader(ReadOnlyMemory<byte> source, string description)
 {
     private readonly ReadOnlySpan<byte> _span = source.Span;
 
@@ -14,83 +14,85 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
 
     public readonly int Remaining => _span.Length - Position;
 
-    public byte Byte()
+    public byte ReadByte()
     {
-        Require(1);
+        EnsureAvailable(1);
         return _span[Position++];
     }
 
-    public uint UInt32()
+    public uint ReadUInt32()
     {
-        Require(sizeof(uint));
+        EnsureAvailable(sizeof(uint));
         uint value = BinaryPrimitives.ReadUInt32LittleEndian(_span[Position..]);
         Position += sizeof(uint);
         return value;
     }
 
-    public ulong Varint()
+    public ulong ReadVarint()
     {
         ulong value = 0;
         for (int shift = 0; ; shift += 7)
         {
-            byte next = Byte();
+            byte next = ReadByte();
             if (shift == 63 && next > 1)
-                throw Corrupt("a number is too long");
+                throw CorruptionError("a number is too long");
             value |= (ulong)(next & 0x7f) << shift;
             if (next < 0x80)
                 return value;
         }
     }
 
-    public long Signed() => Sizes.UnZigZag(Varint());
+    public long ReadSigned() => EncodedSize.UnZigZag(ReadVarint());
 
     /// <summary>Reads a non-negative varint, such as a revision, version or count.</summary>
-    public long Natural()
+    public long ReadNonNegative()
     {
-        ulong value = Varint();
-        return value <= long.MaxValue ? (long)value : throw Corrupt("a number is out of range");
+        ulong value = ReadVarint();
+        return value <= long.MaxValue ? (long)value : throw CorruptionError("a number is out of range");
     }
 
-    public ReadOnlyMemory<byte> Bytes()
+    public ReadOnlyMemory<byte> ReadBytes()
     {
-        ulong length = Varint();
+        ulong length = ReadVarint();
         if (length > (ulong)Remaining)
-            throw Corrupt($"{length} bytes are announced and {Remaining} are left");
+            throw CorruptionError($"{length} bytes are announced and {Remaining} are left");
         ReadOnlyMemory<byte> bytes = source.Slice(Position, (int)length);
         Position += (int)length;
         return bytes;
     }
 
-    public ReadOnlySpan<byte> Fixed(int length)
+    public ReadOnlySpan<byte> ReadFixed(int length)
     {
-        Require(length);
+        EnsureAvailable(length);
         ReadOnlySpan<byte> bytes = _span.Slice(Position, length);
         Position += length;
         return bytes;
     }
 
     /// <summary>
-    /// Reads an item count, and checks that the remaining data can hold that many items of <paramref name="smallest"/> bytes each. This
+    /// Reads an item count, and checks that the remaining data can hold that many items of <paramref name="minItemBytes"/> bytes each. This
     /// keeps a corrupt count from causing a huge allocation.
     /// </summary>
-    public int Count(int smallest)
+    public int ReadCount(int minItemBytes)
     {
-        ulong count = Varint();
-        return count <= (ulong)(Remaining / smallest) ? (int)count : throw Corrupt($"{count} items are announced in {Remaining} bytes");
+        ulong count = ReadVarint();
+        return count <= (ulong)(Remaining / minItemBytes)
+            ? (int)count
+            : throw CorruptionError($"{count} items are announced in {Remaining} bytes");
     }
 
-    /// <summary>Reads a byte of flags. Throws if any bit outside <paramref name="known"/> is set.</summary>
-    public byte Flags(byte known)
+    public byte ReadFlags(byte allowedFlags)
     {
-        byte flags = Byte();
-        return (flags & ~known) == 0 ? flags : throw Corrupt($"unknown flags 0x{flags:x2}");
+        byte flags = ReadByte();
+        return (flags & ~allowedFlags) == 0 ? flags : throw CorruptionError($"unknown flags 0x{flags:x2}");
     }
 
-    public readonly InvalidDataException Corrupt(string problem) => new($"{what}: {problem} (before byte {Position} of {_span.Length}).");
+    public readonly InvalidDataException CorruptionError(string problem) =>
+        new($"{description}: {problem} (before byte {Position} of {_span.Length}).");
 
-    private readonly void Require(int count)
+    private readonly void EnsureAvailable(int count)
     {
         if (count > Remaining)
-            throw Corrupt($"{count} more bytes are expected and {Remaining} are left");
+            throw CorruptionError($"{count} more bytes are expected and {Remaining} are left");
     }
 }

@@ -8,7 +8,7 @@ internal sealed class ByteWriter(int initialCapacity)
     /// <summary>
     /// <c>Reset</c> drops a buffer that has grown beyond this size. Every table has its own buffers, so large ones would add up.
     /// </summary>
-    private const int KeptCapacity = 256 << 10;
+    private const int MaxRetainedCapacity = 256 << 10;
 
     private byte[] _buffer = new byte[initialCapacity];
 
@@ -19,7 +19,7 @@ internal sealed class ByteWriter(int initialCapacity)
     public void Reset()
     {
         Length = 0;
-        if (_buffer.Length > KeptCapacity)
+        if (_buffer.Length > MaxRetainedCapacity)
             _buffer = new byte[initialCapacity];
     }
 
@@ -27,7 +27,7 @@ internal sealed class ByteWriter(int initialCapacity)
     public ReadOnlyMemory<byte> Detach() => _buffer.AsMemory(0, Length);
 
     /// <summary>Reserves <paramref name="count"/> bytes. The caller fills them before it calls any other member.</summary>
-    public Span<byte> Take(int count)
+    public Span<byte> Reserve(int count)
     {
         if (count > _buffer.Length - Length)
             Grow(count);
@@ -37,36 +37,36 @@ internal sealed class ByteWriter(int initialCapacity)
     }
 
     /// <summary>Returns a writable span over bytes that were already written, so that the caller can fill in a placeholder.</summary>
-    public Span<byte> Patch(int start, int count) => _buffer.AsSpan(0, Length).Slice(start, count);
+    public Span<byte> SliceWritten(int start, int count) => _buffer.AsSpan(0, Length).Slice(start, count);
 
-    public void Byte(byte value) => Take(1)[0] = value;
+    public void WriteByte(byte value) => Reserve(1)[0] = value;
 
-    public void UInt32(uint value) => BinaryPrimitives.WriteUInt32LittleEndian(Take(sizeof(uint)), value);
+    public void WriteUInt32(uint value) => BinaryPrimitives.WriteUInt32LittleEndian(Reserve(sizeof(uint)), value);
 
     /// <summary>
     /// Writes a varint: seven bits per byte, least significant first. This saves space, because most lengths and revisions are small.
     /// </summary>
-    public void Varint(ulong value)
+    public void WriteVarint(ulong value)
     {
-        Span<byte> target = Take(Sizes.Varint(value));
+        Span<byte> target = Reserve(EncodedSize.Varint(value));
         for (int i = 0; i < target.Length - 1; i++, value >>= 7)
             target[i] = (byte)(value | 0x80);
         target[^1] = (byte)value;
     }
 
-    public void Signed(long value) => Varint(Sizes.ZigZag(value));
+    public void WriteSigned(long value) => WriteVarint(EncodedSize.ZigZag(value));
 
-    public void Bytes(ReadOnlySpan<byte> value)
+    public void WriteBytes(ReadOnlySpan<byte> value)
     {
-        Varint((uint)value.Length);
-        value.CopyTo(Take(value.Length));
+        WriteVarint((uint)value.Length);
+        value.CopyTo(Reserve(value.Length));
     }
 
     private void Grow(int count)
     {
-        long needed = (long)Length + count;
-        if (needed > Array.MaxLength)
-            throw new InvalidOperationException($"A record of {needed} bytes is larger than memory can hold in one piece.");
-        Array.Resize(ref _buffer, (int)Math.Min(Array.MaxLength, Math.Max(needed, 2L * _buffer.Length)));
+        long requiredBytes = (long)Length + count;
+        if (requiredBytes > Array.MaxLength)
+            throw new InvalidOperationException($"A record of {requiredBytes} bytes is larger than memory can hold in one piece.");
+        Array.Resize(ref _buffer, (int)Math.Min(Array.MaxLength, Math.Max(requiredBytes, 2L * _buffer.Length)));
     }
 }

@@ -88,114 +88,113 @@ internal enum OperationKind : byte
 /// </remarks>
 internal static class CommandEncoding
 {
-    private const byte Previous = 1;
-    private const byte WithCount = 2;
-    private const byte OnlyKeys = 1;
-    private const byte OnlyCount = 2;
+    private const byte WantPreviousFlag = 1;
+    private const byte WantCountFlag = 2;
+    private const byte KeysOnlyFlag = 1;
+    private const byte CountOnlyFlag = 2;
 
-    private const byte KeepsLease = 2;
-    private const byte KeepsValue = 4;
+    private const byte IgnoreLeaseFlag = 2;
+    private const byte IgnoreValueFlag = 4;
 
-    private const int IdBytes = 16;
-    private const int FilesBytes = 16;
+    private const int GuidBytes = 16;
+    private const int FilesHashBytes = 16;
 
     /// <summary>Bytes in the smallest encoded compare: an empty key, operator, target, an empty value and a one-byte number.</summary>
-    private const int SmallestCompare = 6;
+    private const int MinCompareBytes = 6;
 
     /// <summary>The size in bytes of the smallest encoded operation, which is a put with an empty key and value.</summary>
-    private const int SmallestOperation = 4;
+    private const int MinOperationBytes = 4;
 
     public static void Write(ByteWriter writer, TableCommand command)
     {
         if (command.Origin is { } origin)
         {
-            writer.Byte((byte)(origin.Trace is null ? CommandKind.Origin : CommandKind.TracedOrigin));
+            writer.WriteByte((byte)(origin.Trace is null ? CommandKind.Origin : CommandKind.TracedOrigin));
             Write(writer, origin);
             if (origin.Trace is { } trace)
-                TraceBytes.Write(trace, writer.Take(TraceBytes.Length));
+                TraceEncoding.Write(trace, writer.Reserve(TraceEncoding.Length));
         }
 
         switch (command)
         {
             case PutCommand put:
-                writer.Byte((byte)CommandKind.Put);
+                writer.WriteByte((byte)CommandKind.Put);
                 WritePut(writer, put.Key, put.Value, put.WantPrevious);
                 break;
             case DeleteRangeCommand delete:
-                writer.Byte((byte)CommandKind.DeleteRange);
+                writer.WriteByte((byte)CommandKind.DeleteRange);
                 WriteDeleteRange(writer, delete.Range, delete.WantPrevious, delete.WantCount);
                 break;
             case TxnCommand txn:
-                writer.Byte((byte)(txn.IsEtcd ? CommandKind.EtcdTxn : CommandKind.Txn));
+                writer.WriteByte((byte)(txn.IsEtcd ? CommandKind.EtcdTxn : CommandKind.Txn));
                 WriteTxn(writer, txn);
                 break;
             case DummyCommand:
-                writer.Byte((byte)CommandKind.Dummy);
+                writer.WriteByte((byte)CommandKind.Dummy);
                 break;
             case ReplicatedBatch batch:
-                writer.Byte((byte)CommandKind.Replicated);
+                writer.WriteByte((byte)CommandKind.Replicated);
                 WriteBatch(writer, batch);
                 break;
             case EpochCommand epoch:
-                writer.Byte((byte)CommandKind.Epoch);
+                writer.WriteByte((byte)CommandKind.Epoch);
                 Write(writer, epoch);
                 break;
-            case BreakCommand jump:
-                writer.Byte((byte)CommandKind.Break);
-                writer.Varint(checked((ulong)jump.After));
-                Write(writer, jump);
+            case BreakCommand historyBreak:
+                writer.WriteByte((byte)CommandKind.Break);
+                writer.WriteVarint(checked((ulong)historyBreak.PreviousBreakRevision));
+                Write(writer, historyBreak);
                 break;
             case ReleaseCommand release:
-                writer.Byte((byte)CommandKind.Release);
+                writer.WriteByte((byte)CommandKind.Release);
                 ReleaseEncoding.Write(writer, release);
                 WriteOperations(writer, release.Operations);
                 break;
             case CompactCommand compact:
-                writer.Byte((byte)CommandKind.Compact);
-                writer.Signed(compact.Revision);
+                writer.WriteByte((byte)CommandKind.Compact);
+                writer.WriteSigned(compact.Revision);
                 break;
             case RetireCommand:
-                writer.Byte((byte)CommandKind.Retire);
+                writer.WriteByte((byte)CommandKind.Retire);
                 break;
             case GrantLeaseCommand grant:
-                writer.Byte((byte)CommandKind.GrantLease);
-                writer.Signed(grant.Id);
-                writer.Varint(checked((ulong)grant.Ttl));
+                writer.WriteByte((byte)CommandKind.GrantLease);
+                writer.WriteSigned(grant.Id);
+                writer.WriteVarint(checked((ulong)grant.Ttl));
                 break;
             case RevokeLeaseCommand revoke:
-                writer.Byte((byte)CommandKind.RevokeLease);
-                writer.Signed(revoke.Id);
-                writer.Varint(checked((ulong)revoke.Term));
-                writer.Varint(checked((ulong)revoke.Granted));
+                writer.WriteByte((byte)CommandKind.RevokeLease);
+                writer.WriteSigned(revoke.Id);
+                writer.WriteVarint(checked((ulong)revoke.Term));
+                writer.WriteVarint(checked((ulong)revoke.GrantIndex));
                 break;
             case InstallCommand install:
-                writer.Byte((byte)CommandKind.Install);
+                writer.WriteByte((byte)CommandKind.Install);
                 WriteEpoch(writer, install.Epoch);
                 WriteIncarnation(writer, install.Incarnation);
-                writer.Varint(checked((ulong)install.Revision));
-                install.Chain.WriteTo(writer.Take(ChainHash.Bytes));
-                BinaryPrimitives.WriteUInt128LittleEndian(writer.Take(FilesBytes), install.Files);
+                writer.WriteVarint(checked((ulong)install.Revision));
+                install.Chain.WriteTo(writer.Reserve(ChainHash.Bytes));
+                BinaryPrimitives.WriteUInt128LittleEndian(writer.Reserve(FilesHashBytes), install.FilesHash);
                 break;
             default:
                 throw new ArgumentException($"{command.GetType().Name} cannot be encoded as a log entry.", nameof(command));
         }
     }
 
-    public static CommandKind ReadKind(ref ByteReader reader) => Known(reader.Byte(), reader);
+    public static CommandKind ReadKind(ref ByteReader reader) => ValidateKind(reader.ReadByte(), reader);
 
-    /// <summary>Reads a command's optional origin (author and time) and its type tag.</summary>
     public static CommandKind ReadKind(ref ByteReader reader, out CommandOrigin? origin)
     {
-        byte kind = reader.Byte();
+        byte kind = reader.ReadByte();
         if (kind is not ((byte)CommandKind.Origin or (byte)CommandKind.TracedOrigin))
         {
             origin = null;
-            return Known(kind, reader);
+            return ValidateKind(kind, reader);
         }
 
         origin = ReadOrigin(ref reader);
         if (kind == (byte)CommandKind.TracedOrigin)
-            origin = origin with { Trace = TraceBytes.Read(reader.Fixed(TraceBytes.Length)) };
+            origin = origin with { Trace = TraceEncoding.Read(reader.ReadFixed(TraceEncoding.Length)) };
         return ReadKind(ref reader);
     }
 
@@ -209,22 +208,22 @@ internal static class CommandEncoding
     /// <summary>Writes a command's author, message and time. Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, CommandOrigin origin)
     {
-        writer.Bytes(Encoding.UTF8.GetBytes(TextOf(origin)));
-        writer.Varint(checked((ulong)origin.Time));
+        writer.WriteBytes(Encoding.UTF8.GetBytes(JoinAuthorAndMessage(origin)));
+        writer.WriteVarint(checked((ulong)origin.Time));
     }
 
     public static CommandOrigin ReadOrigin(ref ByteReader reader)
     {
-        string text = Encoding.UTF8.GetString(reader.Bytes().Span);
+        string text = Encoding.UTF8.GetString(reader.ReadBytes().Span);
         int end = text.IndexOf('\0', StringComparison.Ordinal);
-        return end < 0 ? new(text, reader.Natural()) : new(text[..end], reader.Natural()) { Message = text[(end + 1)..] };
+        return end < 0 ? new(text, reader.ReadNonNegative()) : new(text[..end], reader.ReadNonNegative()) { Message = text[(end + 1)..] };
     }
 
     public static long SizeOf(CommandOrigin origin)
     {
-        int text = Encoding.UTF8.GetByteCount(TextOf(origin));
-        return Sizes.Varint((uint)text) + text + Sizes.Varint(checked((ulong)origin.Time))
-            + (origin.Trace is null ? 0 : TraceBytes.Length);
+        int textBytes = Encoding.UTF8.GetByteCount(JoinAuthorAndMessage(origin));
+        return EncodedSize.Varint((uint)textBytes) + textBytes + EncodedSize.Varint(checked((ulong)origin.Time))
+            + (origin.Trace is null ? 0 : TraceEncoding.Length);
     }
 
     /// <summary>Writes the command's fields without a type tag. Raft entries and the changelog share this encoding.</summary>
@@ -237,23 +236,24 @@ internal static class CommandEncoding
     /// <summary>Writes a history break's revision, epoch and table identity. Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, BreakCommand command)
     {
-        writer.Varint(checked((ulong)command.Revision));
+        writer.WriteVarint(checked((ulong)command.Revision));
         WriteEpoch(writer, command.Epoch);
         WriteIncarnation(writer, command.Incarnation);
     }
 
-    public static SiteEpoch ReadEpoch(ref ByteReader reader) => new(reader.Natural(), ReadId(ref reader), ReadId(ref reader));
+    public static SiteEpoch ReadEpoch(ref ByteReader reader) => new(reader.ReadNonNegative(), ReadId(ref reader), ReadId(ref reader));
 
-    public static long SizeOf(SiteEpoch epoch) => Sizes.Varint(checked((ulong)epoch.Number)) + (2 * IdBytes);
+    public static long SizeOf(SiteEpoch epoch) => EncodedSize.Varint(checked((ulong)epoch.Number)) + (2 * GuidBytes);
 
     // The author and the message share one field, so that an absent message takes no space.
-    private static string TextOf(CommandOrigin origin) => origin.Message.Length == 0 ? origin.Author : $"{origin.Author}\0{origin.Message}";
+    private static string JoinAuthorAndMessage(CommandOrigin origin) =>
+        origin.Message.Length == 0 ? origin.Author : $"{origin.Author}\0{origin.Message}";
 
-    private static CommandKind Known(byte kind, in ByteReader reader) =>
+    private static CommandKind ValidateKind(byte kind, in ByteReader reader) =>
         (CommandKind)kind is >= CommandKind.Put and <= CommandKind.Install or CommandKind.Epoch
             or (>= CommandKind.EtcdTxn and <= CommandKind.RevokeLease) or (>= CommandKind.Break and <= CommandKind.Retire)
         ? (CommandKind)kind
-        : throw reader.Corrupt($"unknown kind of command {kind}");
+        : throw reader.CorruptionError($"unknown kind of command {kind}");
 
     private static TableCommand ReadBody(ref ByteReader reader, CommandKind kind) => kind switch
     {
@@ -261,32 +261,32 @@ internal static class CommandEncoding
         CommandKind.DeleteRange => ReadDeleteRange(ref reader),
         CommandKind.Txn => ReadTxn(ref reader, isEtcd: false),
         CommandKind.EtcdTxn => ReadTxn(ref reader, isEtcd: true),
-        CommandKind.Compact => new CompactCommand(reader.Signed()),
+        CommandKind.Compact => new CompactCommand(reader.ReadSigned()),
         CommandKind.Retire => new RetireCommand(),
-        CommandKind.GrantLease => new GrantLeaseCommand(reader.Signed(), reader.Natural()),
-        CommandKind.RevokeLease => new RevokeLeaseCommand(reader.Signed(), reader.Natural(), reader.Natural()),
+        CommandKind.GrantLease => new GrantLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative()),
+        CommandKind.RevokeLease => new RevokeLeaseCommand(reader.ReadSigned(), reader.ReadNonNegative(), reader.ReadNonNegative()),
         CommandKind.Replicated => ReadBatch(ref reader),
         CommandKind.Install => ReadInstall(ref reader, ReadEpoch(ref reader)),
         CommandKind.Epoch => new EpochCommand(ReadEpoch(ref reader), ReadIncarnation(ref reader)),
-        CommandKind.Break => ReadBreak(ref reader, after: reader.Natural()),
+        CommandKind.Break => ReadBreak(ref reader, previousBreak: reader.ReadNonNegative()),
         CommandKind.Release => ReleaseEncoding.Read(ref reader) with { Operations = ReadOperations(ref reader, isEtcd: false) },
         _ => new DummyCommand(),
     };
 
-    private static BreakCommand ReadBreak(ref ByteReader reader, long after) =>
-        new(reader.Natural(), ReadEpoch(ref reader), ReadIncarnation(ref reader)) { After = after };
+    private static BreakCommand ReadBreak(ref ByteReader reader, long previousBreak) =>
+        new(reader.ReadNonNegative(), ReadEpoch(ref reader), ReadIncarnation(ref reader)) { PreviousBreakRevision = previousBreak };
 
     private static InstallCommand ReadInstall(ref ByteReader reader, SiteEpoch epoch) => new(
-        ReadIncarnation(ref reader), reader.Natural(), ChainHash.ReadFrom(reader.Fixed(ChainHash.Bytes)),
-        BinaryPrimitives.ReadUInt128LittleEndian(reader.Fixed(FilesBytes)))
+        ReadIncarnation(ref reader), reader.ReadNonNegative(), ChainHash.ReadFrom(reader.ReadFixed(ChainHash.Bytes)),
+        BinaryPrimitives.ReadUInt128LittleEndian(reader.ReadFixed(FilesHashBytes)))
     {
         Epoch = epoch,
     };
 
     public static PutFields ReadPutFields(ref ByteReader reader)
     {
-        byte flags = reader.Flags(Previous);
-        return new PutFields(reader.Bytes(), reader.Bytes(), (flags & Previous) != 0);
+        byte flags = reader.ReadFlags(WantPreviousFlag);
+        return new PutFields(reader.ReadBytes(), reader.ReadBytes(), (flags & WantPreviousFlag) != 0);
     }
 
     private static PutCommand ReadPut(ref ByteReader reader)
@@ -297,53 +297,52 @@ internal static class CommandEncoding
 
     private static DeleteRangeCommand ReadDeleteRange(ref ByteReader reader)
     {
-        byte flags = reader.Flags(Previous | WithCount);
-        return new DeleteRangeCommand(KeyRangeEncoding.Read(ref reader), (flags & Previous) != 0, (flags & WithCount) != 0);
+        byte flags = reader.ReadFlags(WantPreviousFlag | WantCountFlag);
+        return new DeleteRangeCommand(KeyRangeEncoding.Read(ref reader), (flags & WantPreviousFlag) != 0, (flags & WantCountFlag) != 0);
     }
 
     private static void WritePut(ByteWriter writer, ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, bool wantPrevious)
     {
-        writer.Byte(wantPrevious ? Previous : (byte)0);
-        writer.Bytes(key.Span);
-        writer.Bytes(value.Span);
+        writer.WriteByte(wantPrevious ? WantPreviousFlag : (byte)0);
+        writer.WriteBytes(key.Span);
+        writer.WriteBytes(value.Span);
     }
 
     private static void WriteDeleteRange(ByteWriter writer, KeyRange range, bool wantPrevious, bool wantCount)
     {
-        writer.Byte((byte)((wantPrevious ? Previous : 0) | (wantCount ? WithCount : 0)));
+        writer.WriteByte((byte)((wantPrevious ? WantPreviousFlag : 0) | (wantCount ? WantCountFlag : 0)));
         KeyRangeEncoding.Write(writer, range);
     }
 
-    /// <summary>The encoded size of an incarnation, in bytes.</summary>
-    public static long SizeOf(Incarnation incarnation) => IdBytes + Sizes.Varint(checked((ulong)incarnation.Number));
+    public static long SizeOf(Incarnation incarnation) => GuidBytes + EncodedSize.Varint(checked((ulong)incarnation.Number));
 
     /// <summary>The encoded size of the two hashes in an <c>InstallCommand</c>, in bytes.</summary>
-    public const int InstallHashes = ChainHash.Bytes + FilesBytes;
+    public const int InstallHashBytes = ChainHash.Bytes + FilesHashBytes;
 
     private static void WriteIncarnation(ByteWriter writer, Incarnation incarnation)
     {
         WriteId(writer, incarnation.History);
-        writer.Varint(checked((ulong)incarnation.Number));
+        writer.WriteVarint(checked((ulong)incarnation.Number));
     }
 
-    public static Incarnation ReadIncarnation(ref ByteReader reader) => new(ReadId(ref reader), reader.Natural());
+    public static Incarnation ReadIncarnation(ref ByteReader reader) => new(ReadId(ref reader), reader.ReadNonNegative());
 
     private static void WriteEpoch(ByteWriter writer, SiteEpoch epoch)
     {
-        writer.Varint(checked((ulong)epoch.Number));
+        writer.WriteVarint(checked((ulong)epoch.Number));
         WriteId(writer, epoch.Site);
-        WriteId(writer, epoch.By);
+        WriteId(writer, epoch.PromotedBy);
     }
 
-    private static void WriteId(ByteWriter writer, Guid id) => id.TryWriteBytes(writer.Take(IdBytes), bigEndian: true, out _);
+    private static void WriteId(ByteWriter writer, Guid id) => id.TryWriteBytes(writer.Reserve(GuidBytes), bigEndian: true, out _);
 
-    private static Guid ReadId(ref ByteReader reader) => new(reader.Fixed(IdBytes), bigEndian: true);
+    private static Guid ReadId(ref ByteReader reader) => new(reader.ReadFixed(GuidBytes), bigEndian: true);
 
     private static void WriteBatch(ByteWriter writer, ReplicatedBatch batch)
     {
         WriteIncarnation(writer, batch.Incarnation);
-        writer.Varint(checked((ulong)batch.Before));
-        writer.Varint((uint)batch.Commands.Length);
+        writer.WriteVarint(checked((ulong)batch.BaseRevision));
+        writer.WriteVarint((uint)batch.Commands.Length);
         foreach (TableCommand command in batch.Commands)
         {
             if (command is ReplicatedBatch or InstallCommand)
@@ -355,17 +354,17 @@ internal static class CommandEncoding
     private static ReplicatedBatch ReadBatch(ref ByteReader reader)
     {
         Incarnation incarnation = ReadIncarnation(ref reader);
-        long before = reader.Natural();
-        var commands = new TableCommand[reader.Count(smallest: 1)];
+        long baseRevision = reader.ReadNonNegative();
+        var commands = new TableCommand[reader.ReadCount(minItemBytes: 1)];
         for (int i = 0; i < commands.Length; i++)
         {
             CommandKind kind = ReadKind(ref reader, out CommandOrigin? origin);
             commands[i] = kind is CommandKind.Replicated or CommandKind.Install
-                ? throw reader.Corrupt($"a replicated batch holds a command of kind {(byte)kind}")
+                ? throw reader.CorruptionError($"a replicated batch holds a command of kind {(byte)kind}")
                 : ReadBody(ref reader, kind, origin);
         }
 
-        return new ReplicatedBatch(incarnation, before, ImmutableCollectionsMarshal.AsImmutableArray(commands));
+        return new ReplicatedBatch(incarnation, baseRevision, ImmutableCollectionsMarshal.AsImmutableArray(commands));
     }
 
     private static void WriteTxn(ByteWriter writer, TxnCommand txn)
@@ -380,26 +379,26 @@ internal static class CommandEncoding
 
     private static void WriteCompares(ByteWriter writer, ImmutableArray<Compare> compares)
     {
-        writer.Varint((uint)compares.Length);
+        writer.WriteVarint((uint)compares.Length);
         foreach (ref readonly Compare compare in compares.AsSpan())
         {
             KeyRangeEncoding.Write(writer, compare.Keys);
-            writer.Byte((byte)compare.Operator);
-            writer.Byte((byte)compare.Target);
-            writer.Bytes(compare.Value.Span);
-            writer.Signed(compare.Number);
+            writer.WriteByte((byte)compare.Operator);
+            writer.WriteByte((byte)compare.Target);
+            writer.WriteBytes(compare.Value.Span);
+            writer.WriteSigned(compare.Number);
         }
     }
 
     private static ImmutableArray<Compare> ReadCompares(ref ByteReader reader)
     {
-        var compares = new Compare[reader.Count(SmallestCompare)];
+        var compares = new Compare[reader.ReadCount(MinCompareBytes)];
         for (int i = 0; i < compares.Length; i++)
         {
             KeyRange keys = KeyRangeEncoding.Read(ref reader);
-            var comparison = (CompareOperator)reader.Byte();
-            var target = (CompareTarget)reader.Byte();
-            compares[i] = new Compare(keys, comparison, target, reader.Bytes(), reader.Signed());
+            var comparison = (CompareOperator)reader.ReadByte();
+            var target = (CompareTarget)reader.ReadByte();
+            compares[i] = new Compare(keys, comparison, target, reader.ReadBytes(), reader.ReadSigned());
         }
 
         return ImmutableCollectionsMarshal.AsImmutableArray(compares);
@@ -407,7 +406,7 @@ internal static class CommandEncoding
 
     private static void WriteOperations(ByteWriter writer, ImmutableArray<TxnOp> operations)
     {
-        writer.Varint((uint)operations.Length);
+        writer.WriteVarint((uint)operations.Length);
         foreach (TxnOp operation in operations)
             WriteOperation(writer, operation);
     }
@@ -416,76 +415,78 @@ internal static class CommandEncoding
     {
         switch (operation)
         {
-            case TxnOp.Put put when put.NeedsKey || put.Lease != 0:
-                writer.Byte((byte)OperationKind.ConditionalPut);
-                writer.Byte(
-                    (byte)((put.WantPrevious ? Previous : 0) | (put.KeepsLease ? KeepsLease : 0) | (put.KeepsValue ? KeepsValue : 0)));
-                writer.Bytes(put.Key.Span);
-                writer.Bytes(put.Value.Span);
-                writer.Signed(put.Lease);
-                writer.Varint(checked((ulong)put.LeaseTtl));
+            case TxnOp.Put put when put.RequiresExistingKey || put.Lease != 0:
+                writer.WriteByte((byte)OperationKind.ConditionalPut);
+                writer.WriteByte(
+                    (byte)((put.WantPrevious ? WantPreviousFlag : 0) | (put.IgnoreLease ? IgnoreLeaseFlag : 0)
+                        | (put.IgnoreValue ? IgnoreValueFlag : 0)));
+                writer.WriteBytes(put.Key.Span);
+                writer.WriteBytes(put.Value.Span);
+                writer.WriteSigned(put.Lease);
+                writer.WriteVarint(checked((ulong)put.LeaseTtl));
                 break;
             case TxnOp.Put put:
-                writer.Byte((byte)OperationKind.Put);
+                writer.WriteByte((byte)OperationKind.Put);
                 WritePut(writer, put.Key, put.Value, put.WantPrevious);
                 break;
             case TxnOp.DeleteRange delete:
-                writer.Byte((byte)OperationKind.DeleteRange);
+                writer.WriteByte((byte)OperationKind.DeleteRange);
                 WriteDeleteRange(writer, delete.Keys, delete.WantPrevious, delete.WantCount);
                 break;
             case TxnOp.Range range:
-                writer.Byte((byte)OperationKind.Range);
-                writer.Byte((byte)((range.KeysOnly ? OnlyKeys : 0) | (range.CountOnly ? OnlyCount : 0)));
-                writer.Signed(range.Limit);
+                writer.WriteByte((byte)OperationKind.Range);
+                writer.WriteByte((byte)((range.KeysOnly ? KeysOnlyFlag : 0) | (range.CountOnly ? CountOnlyFlag : 0)));
+                writer.WriteSigned(range.Limit);
                 KeyRangeEncoding.Write(writer, range.Keys);
                 break;
             case TxnOp.Select select:
-                writer.Byte((byte)OperationKind.Select);
+                writer.WriteByte((byte)OperationKind.Select);
                 Write(writer, select.Selection);
                 break;
             case TxnOp.Txn inner:
-                writer.Byte((byte)OperationKind.Txn);
+                writer.WriteByte((byte)OperationKind.Txn);
                 WriteTxn(writer, inner.Command);
                 break;
         }
     }
 
-    private static void Write(ByteWriter writer, in Selection selection)
+    private static void Write(ByteWriter writer, in EtcdRangeQuery selection)
     {
-        writer.Byte((byte)((selection.KeysOnly ? OnlyKeys : 0) | (selection.CountOnly ? OnlyCount : 0)));
-        writer.Byte((byte)selection.Order);
-        writer.Byte((byte)selection.Target);
-        writer.Signed(selection.Limit);
-        writer.Signed(selection.Revision);
-        writer.Signed(selection.MinModRevision);
-        writer.Signed(selection.MaxModRevision);
-        writer.Signed(selection.MinCreateRevision);
-        writer.Signed(selection.MaxCreateRevision);
+        writer.WriteByte((byte)((selection.KeysOnly ? KeysOnlyFlag : 0) | (selection.CountOnly ? CountOnlyFlag : 0)));
+        writer.WriteByte((byte)selection.Order);
+        writer.WriteByte((byte)selection.Target);
+        writer.WriteSigned(selection.Limit);
+        writer.WriteSigned(selection.Revision);
+        writer.WriteSigned(selection.MinModRevision);
+        writer.WriteSigned(selection.MaxModRevision);
+        writer.WriteSigned(selection.MinCreateRevision);
+        writer.WriteSigned(selection.MaxCreateRevision);
         KeyRangeEncoding.Write(writer, selection.Keys);
     }
 
-    private static Selection ReadSelection(ref ByteReader reader)
+    private static EtcdRangeQuery ReadSelection(ref ByteReader reader)
     {
-        byte flags = reader.Flags(OnlyKeys | OnlyCount);
-        var order = (SelectionOrder)reader.Byte();
-        var target = (SelectionTarget)reader.Byte();
-        if (order > SelectionOrder.Descending || target > SelectionTarget.Value)
-            throw reader.Corrupt($"unknown order {(byte)order} or {(byte)target}");
-        Selection selection = new(default, reader.Signed(), reader.Signed(), (flags & OnlyKeys) != 0, (flags & OnlyCount) != 0)
+        byte flags = reader.ReadFlags(KeysOnlyFlag | CountOnlyFlag);
+        var order = (EtcdSortOrder)reader.ReadByte();
+        var target = (EtcdSortTarget)reader.ReadByte();
+        if (order > EtcdSortOrder.Descending || target > EtcdSortTarget.Value)
+            throw reader.CorruptionError($"unknown order {(byte)order} or {(byte)target}");
+        EtcdRangeQuery selection = new(
+            default, reader.ReadSigned(), reader.ReadSigned(), (flags & KeysOnlyFlag) != 0, (flags & CountOnlyFlag) != 0)
         {
             Order = order,
             Target = target,
-            MinModRevision = reader.Signed(),
-            MaxModRevision = reader.Signed(),
-            MinCreateRevision = reader.Signed(),
-            MaxCreateRevision = reader.Signed(),
+            MinModRevision = reader.ReadSigned(),
+            MaxModRevision = reader.ReadSigned(),
+            MinCreateRevision = reader.ReadSigned(),
+            MaxCreateRevision = reader.ReadSigned(),
         };
         return selection with { Keys = KeyRangeEncoding.Read(ref reader) };
     }
 
     private static ImmutableArray<TxnOp> ReadOperations(ref ByteReader reader, bool isEtcd)
     {
-        var operations = new TxnOp[reader.Count(SmallestOperation)];
+        var operations = new TxnOp[reader.ReadCount(MinOperationBytes)];
         for (int i = 0; i < operations.Length; i++)
             operations[i] = ReadOperation(ref reader, isEtcd);
         return ImmutableCollectionsMarshal.AsImmutableArray(operations);
@@ -493,7 +494,7 @@ internal static class CommandEncoding
 
     private static TxnOp ReadOperation(ref ByteReader reader, bool isEtcd)
     {
-        byte kind = reader.Byte();
+        byte kind = reader.ReadByte();
         // The OperationKind values after Range are valid only in etcd transactions. ConditionalPut is valid in any transaction, because it
         // is also used to replicate a put with a lease to other sites.
         if ((OperationKind)kind > OperationKind.Range && (isEtcd || (OperationKind)kind == OperationKind.ConditionalPut))
@@ -507,11 +508,11 @@ internal static class CommandEncoding
                 DeleteRangeCommand delete = ReadDeleteRange(ref reader);
                 return new TxnOp.DeleteRange(delete.Range, delete.WantPrevious, delete.WantCount);
             case OperationKind.Range:
-                byte flags = reader.Flags(OnlyKeys | OnlyCount);
-                long limit = reader.Signed();
-                return new TxnOp.Range(KeyRangeEncoding.Read(ref reader), limit, (flags & OnlyKeys) != 0, (flags & OnlyCount) != 0);
+                byte flags = reader.ReadFlags(KeysOnlyFlag | CountOnlyFlag);
+                long limit = reader.ReadSigned();
+                return new TxnOp.Range(KeyRangeEncoding.Read(ref reader), limit, (flags & KeysOnlyFlag) != 0, (flags & CountOnlyFlag) != 0);
             default:
-                throw reader.Corrupt($"unknown kind of operation {kind}");
+                throw reader.CorruptionError($"unknown kind of operation {kind}");
         }
     }
 
@@ -520,20 +521,20 @@ internal static class CommandEncoding
         switch ((OperationKind)kind)
         {
             case OperationKind.ConditionalPut:
-                byte flags = reader.Flags(Previous | KeepsLease | KeepsValue);
-                return new TxnOp.Put(reader.Bytes(), reader.Bytes(), (flags & Previous) != 0)
+                byte flags = reader.ReadFlags(WantPreviousFlag | IgnoreLeaseFlag | IgnoreValueFlag);
+                return new TxnOp.Put(reader.ReadBytes(), reader.ReadBytes(), (flags & WantPreviousFlag) != 0)
                 {
-                    KeepsLease = (flags & KeepsLease) != 0,
-                    KeepsValue = (flags & KeepsValue) != 0,
-                    Lease = reader.Signed(),
-                    LeaseTtl = reader.Natural(),
+                    IgnoreLease = (flags & IgnoreLeaseFlag) != 0,
+                    IgnoreValue = (flags & IgnoreValueFlag) != 0,
+                    Lease = reader.ReadSigned(),
+                    LeaseTtl = reader.ReadNonNegative(),
                 };
             case OperationKind.Select:
                 return new TxnOp.Select(ReadSelection(ref reader));
             case OperationKind.Txn:
                 return new TxnOp.Txn(ReadTxn(ref reader, isEtcd: true));
             default:
-                throw reader.Corrupt($"unknown kind of operation {kind}");
+                throw reader.CorruptionError($"unknown kind of operation {kind}");
         }
     }
 }

@@ -34,28 +34,28 @@ public static class CommandResultEncoding
 {
     internal const byte Format = 1;
 
-    private const byte Set = 1;
+    private const byte TrueFlag = 1;
 
     /// <summary>
     /// The size in bytes of the smallest encoded record, which has an empty key, an empty value and three one-byte numbers.
     /// </summary>
-    private const int SmallestRecord = 5;
+    private const int MinRecordBytes = 5;
 
     /// <summary>Bytes in the smallest encoded response, which is a put without a previous record.</summary>
-    private const int SmallestResponse = 2;
+    private const int MinResponseBytes = 2;
 
     /// <summary>The initial buffer size. It is small because most results consist of only a type tag and a revision.</summary>
-    private const int UsualBytes = 64;
+    private const int InitialCapacity = 64;
 
     /// <summary>Encodes a result into a new array.</summary>
     /// <exception cref="ArgumentException">The result's type cannot be sent between nodes.</exception>
     /// <exception cref="OverflowException">A revision, version or count in the result is negative.</exception>
     public static ReadOnlyMemory<byte> Encode(CommandResult result)
     {
-        var writer = new ByteWriter(UsualBytes);
-        writer.Byte(Format);
-        writer.Byte((byte)KindOf(result));
-        WriteNatural(writer, result.Revision);
+        var writer = new ByteWriter(InitialCapacity);
+        writer.WriteByte(Format);
+        writer.WriteByte((byte)KindOf(result));
+        WriteNonNegative(writer, result.Revision);
         switch (result)
         {
             case PutResult put:
@@ -65,14 +65,14 @@ public static class CommandResultEncoding
                 WriteDeleted(writer, delete.Deleted, delete.Previous);
                 break;
             case TxnResult txn:
-                writer.Byte(txn.Succeeded ? Set : (byte)0);
+                writer.WriteByte(txn.Succeeded ? TrueFlag : (byte)0);
                 WriteResponses(writer, txn.Responses);
                 break;
             case ReplicatedResult replicated:
-                writer.Byte(replicated.IsApplied ? Set : (byte)0);
+                writer.WriteByte(replicated.IsApplied ? TrueFlag : (byte)0);
                 break;
             case TxnRefusedResult refused:
-                writer.Byte((byte)refused.Reason);
+                writer.WriteByte((byte)refused.Reason);
                 break;
         }
 
@@ -88,23 +88,23 @@ public static class CommandResultEncoding
     public static CommandResult Decode(ReadOnlyMemory<byte> bytes)
     {
         var reader = new ByteReader(bytes, "Command result");
-        byte format = reader.Byte();
+        byte format = reader.ReadByte();
         if (format != Format)
-            throw reader.Corrupt($"format {format} is unknown");
+            throw reader.CorruptionError($"format {format} is unknown");
         CommandKind kind = CommandEncoding.ReadKind(ref reader);
-        long revision = reader.Natural();
+        long revision = reader.ReadNonNegative();
         CommandResult result = kind switch
         {
             CommandKind.Put => new PutResult(revision, ReadPrevious(ref reader)),
-            CommandKind.DeleteRange => new DeleteRangeResult(revision, reader.Natural(), ReadRecords(ref reader)),
+            CommandKind.DeleteRange => new DeleteRangeResult(revision, reader.ReadNonNegative(), ReadRecords(ref reader)),
             CommandKind.Txn => new TxnResult(revision, ReadFlag(ref reader), ReadResponses(ref reader)),
             CommandKind.Replicated => new ReplicatedResult(revision, ReadFlag(ref reader)),
-            CommandKind.Epoch => new NotLeadingResult(revision),
+            CommandKind.Epoch => new NotLeaderSiteResult(revision),
             CommandKind.Compact => new AcceptedResult(revision),
-            CommandKind.EtcdTxn => new TxnRefusedResult(revision, (TxnRefusal)reader.Byte()),
+            CommandKind.EtcdTxn => new TxnRefusedResult(revision, (TxnRefusal)reader.ReadByte()),
             _ => new DummyResult(revision),
         };
-        return reader.Remaining == 0 ? result : throw reader.Corrupt($"{reader.Remaining} bytes are left after the result");
+        return reader.Remaining == 0 ? result : throw reader.CorruptionError($"{reader.Remaining} bytes are left after the result");
     }
 
     private static CommandKind KindOf(CommandResult result) => result switch
@@ -114,7 +114,7 @@ public static class CommandResultEncoding
         TxnResult => CommandKind.Txn,
         DummyResult => CommandKind.Dummy,
         ReplicatedResult => CommandKind.Replicated,
-        NotLeadingResult => CommandKind.Epoch,
+        NotLeaderSiteResult => CommandKind.Epoch,
         TxnRefusedResult => CommandKind.EtcdTxn,
         AcceptedResult => CommandKind.Compact,
         _ => throw new ArgumentException($"{result.GetType().Name} cannot be encoded for another node.", nameof(result)),
@@ -122,7 +122,7 @@ public static class CommandResultEncoding
 
     private static void WriteResponses(ByteWriter writer, ImmutableArray<TxnOpResult> responses)
     {
-        writer.Varint((uint)responses.Length);
+        writer.WriteVarint((uint)responses.Length);
         foreach (TxnOpResult response in responses)
             WriteResponse(writer, response);
     }
@@ -132,22 +132,22 @@ public static class CommandResultEncoding
         switch (response)
         {
             case TxnOpResult.Put put:
-                writer.Byte((byte)OperationKind.Put);
+                writer.WriteByte((byte)OperationKind.Put);
                 WritePrevious(writer, put.Previous);
                 break;
             case TxnOpResult.DeleteRange delete:
-                writer.Byte((byte)OperationKind.DeleteRange);
+                writer.WriteByte((byte)OperationKind.DeleteRange);
                 WriteDeleted(writer, delete.Deleted, delete.Previous);
                 break;
             case TxnOpResult.Range range:
-                writer.Byte((byte)OperationKind.Range);
-                writer.Byte(range.More ? Set : (byte)0);
-                WriteNatural(writer, range.Count);
+                writer.WriteByte((byte)OperationKind.Range);
+                writer.WriteByte(range.More ? TrueFlag : (byte)0);
+                WriteNonNegative(writer, range.Count);
                 WriteRecords(writer, range.Records);
                 break;
             case TxnOpResult.Txn inner:
-                writer.Byte((byte)OperationKind.Txn);
-                writer.Byte(inner.Succeeded ? Set : (byte)0);
+                writer.WriteByte((byte)OperationKind.Txn);
+                writer.WriteByte(inner.Succeeded ? TrueFlag : (byte)0);
                 WriteResponses(writer, inner.Responses);
                 break;
         }
@@ -155,7 +155,7 @@ public static class CommandResultEncoding
 
     private static ImmutableArray<TxnOpResult> ReadResponses(ref ByteReader reader)
     {
-        var responses = new TxnOpResult[reader.Count(SmallestResponse)];
+        var responses = new TxnOpResult[reader.ReadCount(MinResponseBytes)];
         for (int i = 0; i < responses.Length; i++)
             responses[i] = ReadResponse(ref reader);
         return ImmutableCollectionsMarshal.AsImmutableArray(responses);
@@ -163,33 +163,33 @@ public static class CommandResultEncoding
 
     private static TxnOpResult ReadResponse(ref ByteReader reader)
     {
-        byte kind = reader.Byte();
+        byte kind = reader.ReadByte();
         switch ((OperationKind)kind)
         {
             case OperationKind.Put:
                 return new TxnOpResult.Put(ReadPrevious(ref reader));
             case OperationKind.DeleteRange:
-                return new TxnOpResult.DeleteRange(reader.Natural(), ReadRecords(ref reader));
+                return new TxnOpResult.DeleteRange(reader.ReadNonNegative(), ReadRecords(ref reader));
             case OperationKind.Range:
                 bool more = ReadFlag(ref reader);
-                long count = reader.Natural();
+                long count = reader.ReadNonNegative();
                 return new TxnOpResult.Range(ReadRecords(ref reader), more, count);
             case OperationKind.Txn:
                 return new TxnOpResult.Txn(ReadFlag(ref reader), ReadResponses(ref reader));
             default:
-                throw reader.Corrupt($"unknown kind of response {kind}");
+                throw reader.CorruptionError($"unknown kind of response {kind}");
         }
     }
 
     private static void WriteDeleted(ByteWriter writer, long deleted, ImmutableArray<KeyRecord> previous)
     {
-        WriteNatural(writer, deleted);
+        WriteNonNegative(writer, deleted);
         WriteRecords(writer, previous);
     }
 
     private static void WritePrevious(ByteWriter writer, KeyRecord? previous)
     {
-        writer.Byte(previous is null ? (byte)0 : Set);
+        writer.WriteByte(previous is null ? (byte)0 : TrueFlag);
         if (previous is not null)
             WriteRecord(writer, previous);
     }
@@ -198,14 +198,14 @@ public static class CommandResultEncoding
 
     private static void WriteRecords(ByteWriter writer, ImmutableArray<KeyRecord> records)
     {
-        writer.Varint((uint)records.Length);
+        writer.WriteVarint((uint)records.Length);
         foreach (KeyRecord record in records)
             WriteRecord(writer, record);
     }
 
     private static ImmutableArray<KeyRecord> ReadRecords(ref ByteReader reader)
     {
-        var records = new KeyRecord[reader.Count(SmallestRecord)];
+        var records = new KeyRecord[reader.ReadCount(MinRecordBytes)];
         for (int i = 0; i < records.Length; i++)
             records[i] = ReadRecord(ref reader);
         return ImmutableCollectionsMarshal.AsImmutableArray(records);
@@ -213,21 +213,21 @@ public static class CommandResultEncoding
 
     private static void WriteRecord(ByteWriter writer, KeyRecord record)
     {
-        writer.Bytes(record.Key.Span);
-        WriteNatural(writer, record.Header.CreateRevision);
-        WriteNatural(writer, record.Header.ModRevision);
+        writer.WriteBytes(record.Key.Span);
+        WriteNonNegative(writer, record.Header.CreateRevision);
+        WriteNonNegative(writer, record.Header.ModRevision);
         RecordHeaderEncoding.WriteVersion(writer, record.Header);
-        writer.Bytes(record.Value.Span);
+        writer.WriteBytes(record.Value.Span);
     }
 
     private static KeyRecord ReadRecord(ref ByteReader reader)
     {
-        ReadOnlyMemory<byte> key = reader.Bytes();
+        ReadOnlyMemory<byte> key = reader.ReadBytes();
         RecordHeader header = RecordHeaderEncoding.Read(ref reader);
-        return new KeyRecord(key, header, reader.Bytes());
+        return new KeyRecord(key, header, reader.ReadBytes());
     }
 
-    private static bool ReadFlag(ref ByteReader reader) => reader.Flags(Set) != 0;
+    private static bool ReadFlag(ref ByteReader reader) => reader.ReadFlags(TrueFlag) != 0;
 
-    private static void WriteNatural(ByteWriter writer, long value) => writer.Varint(checked((ulong)value));
+    private static void WriteNonNegative(ByteWriter writer, long value) => writer.WriteVarint(checked((ulong)value));
 }

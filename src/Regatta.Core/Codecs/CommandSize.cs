@@ -12,44 +12,48 @@ internal static class CommandSize
         PutCommand put => 1L + Put(put.Key, put.Value),
         DeleteRangeCommand delete => 2L + KeyRangeEncoding.Size(delete.Range),
         TxnCommand txn => 1L + Txn(txn),
-        ReplicatedBatch batch => 1L + CommandEncoding.SizeOf(batch.Incarnation) + Sizes.Varint(checked((ulong)batch.Before))
-            + Sizes.Varint((uint)batch.Commands.Length) + batch.Commands.Sum(Of),
+        ReplicatedBatch batch => 1L + CommandEncoding.SizeOf(batch.Incarnation) + EncodedSize.Varint(checked((ulong)batch.BaseRevision))
+            + EncodedSize.Varint((uint)batch.Commands.Length) + batch.Commands.Sum(Of),
         EpochCommand epoch => 1L + CommandEncoding.SizeOf(epoch.Epoch) + CommandEncoding.SizeOf(epoch.Incarnation),
-        BreakCommand jump => 1L + Sizes.Varint((ulong)jump.After) + Sizes.Varint((ulong)jump.Revision) + CommandEncoding.SizeOf(jump.Epoch)
-            + CommandEncoding.SizeOf(jump.Incarnation),
+        BreakCommand historyBreak => 1L + EncodedSize.Varint((ulong)historyBreak.PreviousBreakRevision)
+            + EncodedSize.Varint((ulong)historyBreak.Revision) + CommandEncoding.SizeOf(historyBreak.Epoch)
+            + CommandEncoding.SizeOf(historyBreak.Incarnation),
         ReleaseCommand release => 1L + ReleaseEncoding.SizeOf(release) + Operations(release.Operations),
-        GrantLeaseCommand grant => 1L + Sizes.Signed(grant.Id) + Sizes.Varint((ulong)grant.Ttl),
-        RevokeLeaseCommand revoke => 1L + Sizes.Signed(revoke.Id) + Sizes.Varint((ulong)revoke.Term)
-            + Sizes.Varint((ulong)revoke.Granted),
-        CompactCommand compact => 1L + Sizes.Signed(compact.Revision),
+        GrantLeaseCommand grant => 1L + EncodedSize.Signed(grant.Id) + EncodedSize.Varint((ulong)grant.Ttl),
+        RevokeLeaseCommand revoke => 1L + EncodedSize.Signed(revoke.Id) + EncodedSize.Varint((ulong)revoke.Term)
+            + EncodedSize.Varint((ulong)revoke.GrantIndex),
+        CompactCommand compact => 1L + EncodedSize.Signed(compact.Revision),
         InstallCommand install => 1L + CommandEncoding.SizeOf(install.Epoch)
-            + CommandEncoding.SizeOf(install.Incarnation) + Sizes.Varint(checked((ulong)install.Revision)) + CommandEncoding.InstallHashes,
+            + CommandEncoding.SizeOf(install.Incarnation) + EncodedSize.Varint(checked((ulong)install.Revision))
+            + CommandEncoding.InstallHashBytes,
         _ => 1L,
     };
 
     private static long Txn(TxnCommand txn) => Compares(txn.Compares) + Operations(txn.Success) + Operations(txn.Failure);
 
-    private static long Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value) => 1L + Sizes.Bytes(key) + Sizes.Bytes(value);
+    private static long Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value) => 1L + EncodedSize.Bytes(key) + EncodedSize.Bytes(value);
 
     private static long Compares(ImmutableArray<Compare> compares)
     {
-        long size = Sizes.Varint((uint)compares.Length);
+        long size = EncodedSize.Varint((uint)compares.Length);
         foreach (ref readonly Compare compare in compares.AsSpan())
-            size += KeyRangeEncoding.Size(compare.Keys) + 2 + Sizes.Bytes(compare.Value) + Sizes.Signed(compare.Number);
+            size += KeyRangeEncoding.Size(compare.Keys) + 2 + EncodedSize.Bytes(compare.Value) + EncodedSize.Signed(compare.Number);
         return size;
     }
 
     private static long Operations(ImmutableArray<TxnOp> operations)
     {
-        long size = Sizes.Varint((uint)operations.Length);
+        long size = EncodedSize.Varint((uint)operations.Length);
         foreach (TxnOp operation in operations)
         {
             size += operation switch
             {
                 TxnOp.Put put => 1 + Put(put.Key, put.Value)
-                    + (put.NeedsKey || put.Lease != 0 ? Sizes.Signed(put.Lease) + Sizes.Varint((ulong)put.LeaseTtl) : 0),
+                    + (put.RequiresExistingKey || put.Lease != 0
+                        ? EncodedSize.Signed(put.Lease) + EncodedSize.Varint((ulong)put.LeaseTtl)
+                        : 0),
                 TxnOp.DeleteRange delete => 2 + KeyRangeEncoding.Size(delete.Keys),
-                TxnOp.Range range => 2 + Sizes.Signed(range.Limit) + KeyRangeEncoding.Size(range.Keys),
+                TxnOp.Range range => 2 + EncodedSize.Signed(range.Limit) + KeyRangeEncoding.Size(range.Keys),
                 TxnOp.Select select => 1 + Selection(select.Selection),
                 TxnOp.Txn inner => 1 + Txn(inner.Command),
                 _ => 0,
@@ -59,8 +63,8 @@ internal static class CommandSize
         return size;
     }
 
-    private static long Selection(in Selection selection) =>
-        3L + Sizes.Signed(selection.Limit) + Sizes.Signed(selection.Revision) + Sizes.Signed(selection.MinModRevision)
-            + Sizes.Signed(selection.MaxModRevision) + Sizes.Signed(selection.MinCreateRevision) + Sizes.Signed(selection.MaxCreateRevision)
-            + KeyRangeEncoding.Size(selection.Keys);
+    private static long Selection(in EtcdRangeQuery selection) =>
+        3L + EncodedSize.Signed(selection.Limit) + EncodedSize.Signed(selection.Revision) + EncodedSize.Signed(selection.MinModRevision)
+            + EncodedSize.Signed(selection.MaxModRevision) + EncodedSize.Signed(selection.MinCreateRevision)
+            + EncodedSize.Signed(selection.MaxCreateRevision) + KeyRangeEncoding.Size(selection.Keys);
 }

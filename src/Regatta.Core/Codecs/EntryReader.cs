@@ -12,7 +12,7 @@ namespace Regatta.Core.Codecs;
 public ref struct EntryReader
 {
     private ByteReader _reader;
-    private int _read;
+    private int _readCount;
     private CommandOrigin? _origin;
 
     public EntryReader(ReadOnlyMemory<byte> payload)
@@ -20,19 +20,17 @@ public ref struct EntryReader
         _reader = new ByteReader(payload, "Raft entry");
         if (payload.IsEmpty)
             return;
-        byte format = _reader.Byte();
+        byte format = _reader.ReadByte();
         if (format != EntryWriter.Format)
-            throw _reader.Corrupt($"format {format} is unknown");
-        uint count = _reader.UInt32();
+            throw _reader.CorruptionError($"format {format} is unknown");
+        uint count = _reader.ReadUInt32();
         if (count > _reader.Remaining)
-            throw _reader.Corrupt($"{count} commands are announced in {_reader.Remaining} bytes");
-        Count = (int)count;
+            throw _reader.CorruptionError($"{count} commands are announced in {_reader.Remaining} bytes");
+        CommandCount = (int)count;
     }
 
-    /// <summary>The number of commands in the entry.</summary>
-    public int Count { get; }
+    public int CommandCount { get; }
 
-    /// <summary>Reads the next command; false after the last one.</summary>
     public bool TryRead([NotNullWhen(true)] out TableCommand? command)
     {
         command = TryReadKind(out CommandKind kind) ? ReadBody(kind) : null;
@@ -45,7 +43,7 @@ public ref struct EntryReader
     /// </summary>
     /// <param name="incarnation">Identifies the table that the entry will be applied to.</param>
     /// <param name="revision">The table's revision before the next command.</param>
-    public long RevisionAfter(Incarnation incarnation, long revision)
+    public long GetMaxRevisionAfter(Incarnation incarnation, long revision)
     {
         while (TryRead(out TableCommand? command))
             revision = After(revision, command);
@@ -57,8 +55,8 @@ public ref struct EntryReader
             InstallCommand install => install.Advances(incarnation, before, default) ? install.Revision : before,
             CompactCommand or GrantLeaseCommand or RetireCommand => before,
             ReleaseCommand release => Math.Max(before, release.Revision),
-            BreakCommand jump => Math.Max(before, jump.Revision + Staging.Stride),
-            EpochCommand => before + Staging.Stride,
+            BreakCommand historyBreak => Math.Max(before, historyBreak.Revision + StagedRevisionScheme.RevisionStride),
+            EpochCommand => before + StagedRevisionScheme.RevisionStride,
             _ => before + 1,
         };
 
@@ -88,15 +86,15 @@ public ref struct EntryReader
     internal bool TryReadKind(out CommandKind kind)
     {
         kind = default;
-        if (_read == Count)
+        if (_readCount == CommandCount)
         {
             if (_reader.Remaining > 0)
-                throw _reader.Corrupt($"{_reader.Remaining} bytes are left after the last command");
+                throw _reader.CorruptionError($"{_reader.Remaining} bytes are left after the last command");
             return false;
         }
 
         kind = CommandEncoding.ReadKind(ref _reader, out _origin);
-        _read++;
+        _readCount++;
         return true;
     }
 

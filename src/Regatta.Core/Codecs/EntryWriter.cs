@@ -8,7 +8,6 @@ public sealed class EntryWriter
 {
     internal const byte Format = 1;
 
-    /// <summary>The size of the entry's header, in bytes.</summary>
     public const int HeaderBytes = 1 + sizeof(uint);
 
     private readonly ByteWriter _writer;
@@ -19,12 +18,11 @@ public sealed class EntryWriter
     public EntryWriter(int commandBytes = 0)
     {
         _writer = new ByteWriter(HeaderBytes + commandBytes);
-        _writer.Byte(Format);
-        _writer.UInt32(0);
+        _writer.WriteByte(Format);
+        _writer.WriteUInt32(0);
     }
 
-    /// <summary>The number of commands appended so far.</summary>
-    public int Count { get; private set; }
+    public int CommandCount { get; private set; }
 
     /// <summary>Current length of the payload, including the header.</summary>
     public int Bytes => _writer.Length;
@@ -39,13 +37,13 @@ public sealed class EntryWriter
     public void Append(TableCommand command)
     {
         CommandEncoding.Write(_writer, command);
-        Count++;
+        CommandCount++;
     }
 
     /// <summary>Returns the payload without copying it. Do not append more commands afterwards.</summary>
     public ReadOnlyMemory<byte> ToPayload()
     {
-        BinaryPrimitives.WriteUInt32LittleEndian(_writer.Patch(1, sizeof(uint)), (uint)Count);
+        BinaryPrimitives.WriteUInt32LittleEndian(_writer.SliceWritten(1, sizeof(uint)), (uint)CommandCount);
         return _writer.Detach();
     }
 }

@@ -5,24 +5,24 @@ internal static class KeyRangeEncoding
 {
     public static void Write(ByteWriter writer, KeyRange range)
     {
-        writer.Byte((byte)range.Kind);
-        writer.Bytes(range.Start.Span);
+        writer.WriteByte((byte)range.Kind);
+        writer.WriteBytes(range.Start.Span);
         if (range.Kind == KeyRangeKind.Interval)
-            writer.Bytes(range.End.Span);
+            writer.WriteBytes(range.End.Span);
     }
 
     public static KeyRange Read(ref ByteReader reader)
     {
-        byte kind = reader.Byte();
+        byte kind = reader.ReadByte();
         return (KeyRangeKind)kind switch
         {
-            KeyRangeKind.Single => KeyRange.Single(reader.Bytes()),
-            KeyRangeKind.From => KeyRange.From(reader.Bytes()),
-            KeyRangeKind.Interval => KeyRange.Interval(reader.Bytes(), reader.Bytes()),
-            _ => throw reader.Corrupt($"unknown kind of range {kind}"),
+            KeyRangeKind.Single => KeyRange.Single(reader.ReadBytes()),
+            KeyRangeKind.From => KeyRange.From(reader.ReadBytes()),
+            KeyRangeKind.Interval => KeyRange.Interval(reader.ReadBytes(), reader.ReadBytes()),
+            _ => throw reader.CorruptionError($"unknown kind of range {kind}"),
         };
     }
 
     public static int Size(KeyRange range) =>
-        1 + Sizes.Bytes(range.Start) + (range.Kind == KeyRangeKind.Interval ? Sizes.Bytes(range.End) : 0);
+        1 + EncodedSize.Bytes(range.Start) + (range.Kind == KeyRangeKind.Interval ? EncodedSize.Bytes(range.End) : 0);
 }

@@ -14,16 +14,16 @@ internal static class RecordHeaderEncoding
     {
         if (header.Lease != 0 || header.Version == 0)
         {
-            writer.Varint(0);
-            writer.Signed(header.Lease);
+            writer.WriteVarint(0);
+            writer.WriteSigned(header.Lease);
         }
 
-        writer.Varint(checked((ulong)header.Version));
+        writer.WriteVarint(checked((ulong)header.Version));
     }
 
     public static RecordHeader Read(ref ByteReader reader)
     {
-        RecordHeader header = new(reader.Natural(), reader.Natural(), reader.Natural());
-        return header.Version > 0 ? header : header with { Lease = reader.Signed(), Version = reader.Natural() };
+        RecordHeader header = new(reader.ReadNonNegative(), reader.ReadNonNegative(), reader.ReadNonNegative());
+        return header.Version > 0 ? header : header with { Lease = reader.ReadSigned(), Version = reader.ReadNonNegative() };
     }
 }

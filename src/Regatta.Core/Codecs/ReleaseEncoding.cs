@@ -7,46 +7,55 @@ namespace Regatta.Core.Codecs;
 /// separately.
 /// </summary>
 /// <remarks>
-/// The command's properties are written in this order: <c>Before</c>, <c>Revision</c>, <c>Staging</c> (<c>Slot</c>, <c>Since</c>,
-/// <c>Fork</c>), <c>Retracts</c> (one byte, 0 or 1), <c>Epoch</c>, <c>Incarnation</c> and <c>Records</c> (a count, then each id and value).
+/// The command's properties are written in this order: <c>ReportedPrevious</c>, <c>Revision</c>, <c>StagedRevisionScheme</c> (<c>Slot</c>,
+/// <c>Since</c>, <c>Fork</c>), <c>Retracts</c> (one byte, 0 or 1), <c>Epoch</c>, <c>Incarnation</c> and <c>HiddenRecords</c> (a count, then
+/// each id and value).
 /// </remarks>
 internal static class ReleaseEncoding
 {
-    private const byte Retracts = 1;
+    private const byte RetractsFlag = 1;
 
     public static void Write(ByteWriter writer, ReleaseCommand command)
     {
-        foreach (long number in Numbers(command))
-            writer.Varint(checked((ulong)number));
-        writer.Byte(command.Retracts ? Retracts : (byte)0);
+        foreach (long number in GetVarintFields(command))
+            writer.WriteVarint(checked((ulong)number));
+        writer.WriteByte(command.RevertsAbortedRelease ? RetractsFlag : (byte)0);
         CommandEncoding.Write(writer, new EpochCommand(command.Epoch, command.Incarnation));
-        writer.Varint((uint)command.Records.Length);
-        foreach (HiddenRecord record in command.Records)
+        writer.WriteVarint((uint)command.HiddenRecords.Length);
+        foreach (HiddenRecord record in command.HiddenRecords)
         {
-            writer.Varint(checked((ulong)record.Id));
-            writer.Bytes(record.Value.Span);
+            writer.WriteVarint(checked((ulong)record.Id));
+            writer.WriteBytes(record.Value.Span);
         }
     }
 
-    public static long SizeOf(ReleaseCommand command) => Numbers(command).Sum(static number => Sizes.Varint((ulong)number)) + 1
-        + CommandEncoding.SizeOf(command.Epoch) + CommandEncoding.SizeOf(command.Incarnation) + Sizes.Varint((uint)command.Records.Length)
-        + command.Records.Sum(static record => Sizes.Varint((ulong)record.Id) + Sizes.Bytes(record.Value));
+    public static long SizeOf(ReleaseCommand command) =>
+        GetVarintFields(command).Sum(static number => EncodedSize.Varint((ulong)number)) + 1
+        + CommandEncoding.SizeOf(command.Epoch) + CommandEncoding.SizeOf(command.Incarnation)
+        + EncodedSize.Varint((uint)command.HiddenRecords.Length)
+        + command.HiddenRecords.Sum(static record => EncodedSize.Varint((ulong)record.Id) + EncodedSize.Bytes(record.Value));
 
     public static ReleaseCommand Read(ref ByteReader reader)
     {
-        (long before, long revision, long slot) = (reader.Natural(), reader.Natural(), reader.Natural());
-        if (slot >= Staging.Stride / 2)
-            throw reader.Corrupt($"slot {slot} is out of range");
-        Staging staging = new((int)slot, reader.Natural(), reader.Natural());
-        bool retracts = reader.Flags(Retracts) != 0;
+        (long baseRevision, long revision, long slot) = (reader.ReadNonNegative(), reader.ReadNonNegative(), reader.ReadNonNegative());
+        if (slot >= StagedRevisionScheme.RevisionStride / 2)
+            throw reader.CorruptionError($"slot {slot} is out of range");
+        StagedRevisionScheme staging = new((int)slot, reader.ReadNonNegative(), reader.ReadNonNegative());
+        bool retracts = reader.ReadFlags(RetractsFlag) != 0;
         SiteEpoch epoch = CommandEncoding.ReadEpoch(ref reader);
         Incarnation incarnation = CommandEncoding.ReadIncarnation(ref reader);
-        var records = ImmutableArray.CreateBuilder<HiddenRecord>(reader.Count(smallest: 2));
+        var records = ImmutableArray.CreateBuilder<HiddenRecord>(reader.ReadCount(minItemBytes: 2));
         while (records.Count < records.Capacity)
-            records.Add(new HiddenRecord(reader.Natural(), reader.Bytes()));
-        return new(incarnation, before, revision, staging) { Retracts = retracts, Epoch = epoch, Records = records.MoveToImmutable() };
+            records.Add(new HiddenRecord(reader.ReadNonNegative(), reader.ReadBytes()));
+        return new(incarnation, baseRevision, revision, staging)
+        {
+            RevertsAbortedRelease = retracts,
+            Epoch = epoch,
+            HiddenRecords = records.MoveToImmutable(),
+        };
     }
 
-    private static long[] Numbers(ReleaseCommand command) =>
-        [command.Before, command.Revision, command.Staging.Slot, command.Staging.Since, command.Staging.Fork];
+    private static long[] GetVarintFields(ReleaseCommand command) =>
+        [command.BaseRevision, command.Revision, command.Staging.RingSlot, command.Staging.StagedSinceRevision,
+            command.Staging.ForkRevision];
 }

@@ -6,83 +6,80 @@ namespace Regatta.Core.Queries;
 /// </summary>
 internal sealed class LeaseIndex
 {
-    private readonly Dictionary<long, Lease> _all = [];
+    private readonly Dictionary<long, Lease> _leases = [];
 
-    /// <summary>Replaces the contents of this index with the leases read from the store.</summary>
-    public void Load(IReadOnlyList<TableLease> stored)
+    public void Load(IReadOnlyList<TableLease> storedLeases)
     {
-        _all.Clear();
-        foreach (TableLease lease in stored)
+        _leases.Clear();
+        foreach (TableLease lease in storedLeases)
         {
-            Lease loaded = new(lease.Ttl, lease.Granted);
+            Lease loaded = new(lease.Ttl, lease.GrantIndex);
             loaded.Keys.UnionWith(lease.Keys);
-            _all.Add(lease.Id, loaded);
+            _leases.Add(lease.Id, loaded);
         }
     }
 
-    public bool IsEmpty => _all.Count == 0;
+    public bool IsEmpty => _leases.Count == 0;
 
-    public bool Has(long id) => _all.ContainsKey(id);
+    public bool Contains(long id) => _leases.ContainsKey(id);
 
     /// <summary>The lease's TTL in seconds, or 0 if the lease does not exist.</summary>
-    public long TtlOf(long id) => _all.GetValueOrDefault(id)?.Ttl ?? 0;
+    public long TtlOf(long id) => _leases.GetValueOrDefault(id)?.Ttl ?? 0;
 
-    /// <summary>The index of the Raft entry that granted the lease.</summary>
-    public long GrantedOf(long id) => _all[id].Granted;
+    public long GrantIndexOf(long id) => _leases[id].GrantIndex;
 
-    public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id) => [.. _all[id].Keys];
+    public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id) => [.. _leases[id].Keys];
 
     /// <summary>Creates a lease. If the id is already in use, replaces that lease but keeps its keys attached.</summary>
-    /// <param name="granted">The index of the Raft entry that grants the lease.</param>
-    public void Grant(long id, long ttl, long granted, ITableBatch batch)
+    /// <param name="grantIndex">The index of the Raft entry that grants the lease.</param>
+    public void Grant(long id, long ttl, long grantIndex, ITableBatch batch)
     {
-        Lease lease = new(ttl, granted);
-        if (_all.TryGetValue(id, out Lease? present))
-            lease.Keys.UnionWith(present.Keys);
-        _all[id] = lease;
-        batch.SetLease(id, ttl, granted);
+        Lease lease = new(ttl, grantIndex);
+        if (_leases.TryGetValue(id, out Lease? existing))
+            lease.Keys.UnionWith(existing.Keys);
+        _leases[id] = lease;
+        batch.SetLease(id, ttl, grantIndex);
     }
 
     /// <summary>Marks all existing leases as older than the latest history break, so that they can no longer be renewed.</summary>
-    public void Break(ITableBatch batch)
+    public void OnHistoryBreak(ITableBatch batch)
     {
-        foreach ((long id, Lease lease) in _all.ToArray())
-            Grant(id, lease.Ttl, TableLease.BeforeBreak, batch);
+        foreach ((long id, Lease lease) in _leases.ToArray())
+            Grant(id, lease.Ttl, TableLease.GrantedBeforeBreak, batch);
     }
 
     public void Remove(long id, ITableBatch batch)
     {
-        _all.Remove(id);
-        batch.SetLease(id, 0, granted: 0);
+        _leases.Remove(id);
+        batch.SetLease(id, 0, grantIndex: 0);
     }
 
     /// <summary>Moves a key from one lease to another. A lease id of 0 means no lease.</summary>
-    /// <param name="dropsEmpty">
+    /// <param name="removeIfEmpty">
     /// Whether to remove the old lease if this was its last key. Follower sites pass true, because they are never told when a lease without
     /// keys ends.
     /// </param>
-    public void Move(ReadOnlyMemory<byte> key, long from, long to, ITableBatch batch, bool dropsEmpty)
+    public void MoveKey(ReadOnlyMemory<byte> key, long from, long to, ITableBatch batch, bool removeIfEmpty)
     {
         if (from == to)
             return;
-        if (_all.TryGetValue(from, out Lease? former) && former.Keys.Remove(key))
+        if (_leases.TryGetValue(from, out Lease? oldLease) && oldLease.Keys.Remove(key))
         {
             batch.SetLeaseKey(from, key.Span, hasLease: false);
-            if (dropsEmpty && former.Keys.Count == 0)
+            if (removeIfEmpty && oldLease.Keys.Count == 0)
                 Remove(from, batch);
         }
 
         // Copy the key, because it is a slice of the Raft entry's buffer.
-        if (_all.TryGetValue(to, out Lease? next) && next.Keys.Add(key.ToArray()))
+        if (_leases.TryGetValue(to, out Lease? newLease) && newLease.Keys.Add(key.ToArray()))
             batch.SetLeaseKey(to, key.Span, hasLease: true);
     }
 
-    /// <summary>One lease: its TTL in seconds, the index of the Raft entry that granted it, and its keys.</summary>
-    private sealed class Lease(long ttl, long granted)
+    private sealed class Lease(long ttl, long grantIndex)
     {
         public long Ttl => ttl;
 
-        public long Granted => granted;
+        public long GrantIndex => grantIndex;
 
         public SortedSet<ReadOnlyMemory<byte>> Keys { get; } = new(KeyComparer.Instance);
     }

@@ -6,22 +6,22 @@ namespace Regatta.Core.Queries;
 /// </summary>
 internal sealed class PageBudget(int bytes)
 {
-    private long _left = bytes;
+    private long _remainingBytes = bytes;
     private bool _hasRecord;
 
-    public long Left => _left;
+    public long RemainingBytes => _remainingBytes;
 
-    public void OpenAnswer() => _left -= PageSize.AnswerBytes;
+    public void BeginResponse() => _remainingBytes -= PageSize.ResponseOverhead;
 
     /// <summary>
     /// Deducts a record's size from the budget. If the record does not fit, returns false and leaves the budget unchanged.
     /// </summary>
     public bool TryAdmit(int keyBytes, int valueBytes)
     {
-        long size = (long)keyBytes + valueBytes + PageSize.RecordBytes;
-        if (_hasRecord && size > _left)
+        long size = (long)keyBytes + valueBytes + PageSize.RecordOverheadBytes;
+        if (_hasRecord && size > _remainingBytes)
             return false;
-        _left -= size;
+        _remainingBytes -= size;
         _hasRecord = true;
         return true;
     }

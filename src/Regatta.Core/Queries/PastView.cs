@@ -4,18 +4,18 @@ namespace Regatta.Core.Queries;
 /// A view of a table at an earlier revision: unchanged records come from a current view, overwritten and deleted ones from the table's
 /// history. Not thread-safe.
 /// </summary>
-/// <param name="present">A view at a later revision. It is disposed with this one.</param>
-/// <param name="replaced">
+/// <param name="currentView">A view at a later revision. It is disposed with this one.</param>
+/// <param name="scanReplaced">
 /// Opens a cursor over the old records in a key range, in key order. For each key, the cursor yields the first record that was overwritten
 /// or deleted after <paramref name="revision"/>. It may include keys that were created after that revision; this view skips them.
 /// </param>
-public sealed class PastView(ITableView present, long revision, Func<KeyRange, ITableCursor> replaced) : ITableView
+public sealed class PastView(ITableView currentView, long revision, Func<KeyRange, ITableCursor> scanReplaced) : ITableView
 {
     public long Revision => revision;
 
-    public CancellationToken Ending => present.Ending;
+    public CancellationToken Closing => currentView.Closing;
 
-    public TableCounts? Counts => revision <= present.Revision ? present.Counts : null;
+    public TableKeyCountCache? KeyCountCache => revision <= currentView.Revision ? currentView.KeyCountCache : null;
 
     public bool TryGetHeader(ReadOnlySpan<byte> key, out RecordHeader header)
     {
@@ -34,20 +34,20 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
     }
 
     public ITableCursor Scan(KeyRange range) =>
-        revision == present.Revision ? present.Scan(range) : new PastCursor(present.Scan(range), replaced(range), revision);
+        revision == currentView.Revision ? currentView.Scan(range) : new PastCursor(currentView.Scan(range), scanReplaced(range), revision);
 
-    public void Dispose() => present.Dispose();
+    public void Dispose() => currentView.Dispose();
 
     /// <summary>
     /// Iterates over the records that existed at a past revision. It merges the current records with the overwritten and deleted ones in
     /// key order, and skips any that were written after that revision.
     /// </summary>
-    private sealed class PastCursor(ITableCursor present, ITableCursor replaced, long revision) : ITableCursor
+    private sealed class PastCursor(ITableCursor live, ITableCursor replaced, long revision) : ITableCursor
     {
-        private bool _hasPresent;
+        private bool _hasLive;
         private bool _hasReplaced;
         private bool _isStarted;
-        private bool _isReplaced;
+        private bool _isOnReplaced;
 
         public ReadOnlySpan<byte> Key => Current.Key;
 
@@ -55,7 +55,7 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
 
         public ReadOnlySpan<byte> Value => Current.Value;
 
-        private ITableCursor Current => _isReplaced ? replaced : present;
+        private ITableCursor Current => _isOnReplaced ? replaced : live;
 
         public bool MoveNext()
         {
@@ -72,13 +72,13 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
         {
             bool found = MoveNext();
             // The value of a replaced record would have to be looked up in the changelog.
-            bytes = found ? Key.Length + (_isReplaced ? 0 : present.Value.Length) : 0;
+            bytes = found ? Key.Length + (_isOnReplaced ? 0 : live.Value.Length) : 0;
             return found;
         }
 
         public void Dispose()
         {
-            present.Dispose();
+            live.Dispose();
             replaced.Dispose();
         }
 
@@ -88,16 +88,16 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
         /// </summary>
         private bool Step()
         {
-            if (!_isStarted || !_isReplaced)
-                _hasPresent = present.MoveNext();
-            if (!_isStarted || _isReplaced)
+            if (!_isStarted || !_isOnReplaced)
+                _hasLive = live.MoveNext();
+            if (!_isStarted || _isOnReplaced)
                 _hasReplaced = replaced.MoveNext();
             _isStarted = true;
-            int order = _hasPresent && _hasReplaced ? present.Key.SequenceCompareTo(replaced.Key) : _hasReplaced ? 1 : -1;
+            int order = _hasLive && _hasReplaced ? live.Key.SequenceCompareTo(replaced.Key) : _hasReplaced ? 1 : -1;
             if (order == 0)
-                _hasPresent = present.MoveNext();
-            _isReplaced = order >= 0;
-            return _hasPresent || _hasReplaced;
+                _hasLive = live.MoveNext();
+            _isOnReplaced = order >= 0;
+            return _hasLive || _hasReplaced;
         }
     }
 }

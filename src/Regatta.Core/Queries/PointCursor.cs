@@ -3,7 +3,7 @@ namespace Regatta.Core.Queries;
 /// <summary>A cursor over a single key. It uses a point lookup, which is cheaper than a scan.</summary>
 internal sealed class PointCursor(ITableView view, ReadOnlyMemory<byte> key, bool withValue) : ITableCursor
 {
-    private bool _moved;
+    private bool _isStarted;
     private RecordHeader _header;
     private ReadOnlyMemory<byte> _value;
 
@@ -15,9 +15,9 @@ internal sealed class PointCursor(ITableView view, ReadOnlyMemory<byte> key, boo
 
     public bool MoveNext()
     {
-        if (_moved)
+        if (_isStarted)
             return false;
-        _moved = true;
+        _isStarted = true;
         return withValue ? view.TryGet(key.Span, out _header, out _value) : view.TryGetHeader(key.Span, out _header);
     }
 

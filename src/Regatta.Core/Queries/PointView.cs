@@ -1,7 +1,7 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>Presents the result of a single-key read as a table view, so that query code can run on it. Cannot scan ranges.</summary>
-internal sealed class PointView(PointRead read) : ITableView
+internal sealed class PointView(PointReadResult read) : ITableView
 {
     public long Revision => read.Revision;
 

@@ -13,60 +13,58 @@ internal sealed class RangeScan : IDisposable
     private readonly ImmutableArray<KeyRecord>.Builder _records = ImmutableArray.CreateBuilder<KeyRecord>();
 
     /// <summary>How many more records the query's limit allows. Starts at <c>long.MaxValue</c> if there is no limit.</summary>
-    private long _left;
+    private long _remainingLimit;
 
-    private long _count;
+    private long _pageMatchCount;
 
     /// <summary>Whether a page has been started but not yet returned by <c>Take</c>.</summary>
-    private bool _isOpen;
+    private bool _isPageOpen;
 
     /// <summary>Whether the cursor is on a matching record that has not been added to a page yet.</summary>
-    private bool _waiting;
+    private bool _hasPendingMatch;
 
-    /// <summary>The cursor is past its last record.</summary>
-    private bool _ended;
+    private bool _isCursorAtEnd;
 
     public RangeScan(ITableView view, in RangeQuery query)
     {
         _query = query;
-        _left = query.Limit > 0 ? query.Limit : long.MaxValue;
+        _remainingLimit = query.Limit > 0 ? query.Limit : long.MaxValue;
         bool withValue = !query.KeysOnly && !query.CountOnly;
         _cursor = query.Keys.IsSingle ? new PointCursor(view, query.Keys.Start, withValue) : view.Scan(query.Keys);
     }
 
-    /// <summary>Whether the scan has completed its last page.</summary>
-    public bool Finished { get; private set; }
+    public bool IsFinished { get; private set; }
 
     /// <summary>Reads until the page is complete or the work budget runs out.</summary>
     /// <param name="budget">The space left in the page. Pass the same instance until the page is complete.</param>
     /// <returns>True if the page is complete. Otherwise, call again to continue.</returns>
-    public bool Advance(PageBudget budget, ref ScanWork work)
+    public bool Advance(PageBudget budget, ref ScanBudget work)
     {
-        if (!_isOpen)
+        if (!_isPageOpen)
         {
-            _isOpen = true;
-            budget.OpenAnswer();
-            work.Find();
+            _isPageOpen = true;
+            budget.BeginResponse();
+            work.ChargeSeek();
         }
 
-        while (_waiting || MoveToMatch(ref work))
+        while (_hasPendingMatch || MoveToMatch(ref work))
         {
-            _waiting = true;
-            if (_left == 0)
-                return Finished = true;
+            _hasPendingMatch = true;
+            if (_remainingLimit == 0)
+                return IsFinished = true;
             if (!_query.CountOnly)
             {
                 if (!budget.TryAdmit(_cursor.Key.Length, _query.KeysOnly ? 0 : _cursor.Value.Length))
                     return true;
-                _records.Add(Copy());
+                _records.Add(CopyCurrentRecord());
             }
 
-            _waiting = false;
-            _left--;
-            _count++;
+            _hasPendingMatch = false;
+            _remainingLimit--;
+            _pageMatchCount++;
         }
 
-        return Finished = _ended;
+        return IsFinished = _isCursorAtEnd;
     }
 
     /// <summary>
@@ -74,25 +72,25 @@ internal sealed class RangeScan : IDisposable
     /// </summary>
     public RangePage Take()
     {
-        RangePage page = new(_records.DrainToImmutable(), !_ended, _count);
-        _count = 0;
-        _isOpen = false;
+        RangePage page = new(_records.DrainToImmutable(), !_isCursorAtEnd, _pageMatchCount);
+        _pageMatchCount = 0;
+        _isPageOpen = false;
         return page;
     }
 
     public void Dispose() => _cursor.Dispose();
 
-    private bool MoveToMatch(ref ScanWork work)
+    private bool MoveToMatch(ref ScanBudget work)
     {
-        while (!_ended && !work.IsUsedUp)
+        while (!_isCursorAtEnd && !work.IsExhausted)
         {
             if (!_cursor.MoveNext())
             {
-                _ended = true;
+                _isCursorAtEnd = true;
                 return false;
             }
 
-            work.Examine(_cursor.Key.Length, _cursor.Value.Length);
+            work.ChargeRecord(_cursor.Key.Length, _cursor.Value.Length);
             if (Matches(_cursor.Header))
                 return true;
         }
@@ -106,5 +104,5 @@ internal sealed class RangeScan : IDisposable
         && (_query.MinCreateRevision <= 0 || header.CreateRevision >= _query.MinCreateRevision)
         && (_query.MaxCreateRevision <= 0 || header.CreateRevision <= _query.MaxCreateRevision);
 
-    private KeyRecord Copy() => RecordCopy.Of(_cursor.Key, _cursor.Header, _query.KeysOnly ? default : _cursor.Value);
+    private KeyRecord CopyCurrentRecord() => RecordCopy.Of(_cursor.Key, _cursor.Header, _query.KeysOnly ? default : _cursor.Value);
 }

@@ -13,12 +13,12 @@ public static class TableQueries
     {
         using var reader = new RangeReader(view, query, pageBytes);
         reader.Advance(long.MaxValue);
-        return reader.Take();
+        return reader.TakeResult();
     }
 
     /// <summary>Builds the response to a single-key query from the result of a point lookup.</summary>
     /// <param name="read">The lookup's result. It must include the value, unless the query asks only for keys or a count.</param>
-    public static RangePage Point(in PointRead read, RangeQuery query)
+    public static RangePage Point(in PointReadResult read, RangeQuery query)
     {
         using var view = new PointView(read);
         return Range(view, query, PageSize.Default);
@@ -30,46 +30,46 @@ public static class TableQueries
     {
         using var reader = new TxnReader(view, txn, pageBytes);
         reader.Advance(long.MaxValue);
-        return reader.Take();
+        return reader.TakeResult();
     }
 
     /// <summary>
     /// Executes a read-only etcd transaction. Returns a <see cref="TxnResult"/>, or a <see cref="TxnRefusedResult"/> if it reads a
     /// compacted or future revision.
     /// </summary>
-    /// <param name="compacted">The table's compaction revision. Reads at earlier revisions are refused.</param>
+    /// <param name="compactRevision">The table's compaction revision. Reads at earlier revisions are refused.</param>
     /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
-    public static CommandResult EvaluateEtcd(ITableView view, TxnCommand txn, long compacted)
+    public static CommandResult EvaluateEtcd(ITableView view, TxnCommand txn, long compactRevision)
     {
         ArgumentNullException.ThrowIfNull(view);
         ArgumentNullException.ThrowIfNull(txn);
         if (!txn.IsReadOnly)
             throw new ArgumentException("A transaction that writes must go through the Raft log.", nameof(txn));
-        TxnBranch branch = TxnBranch.Choose(view, txn);
-        return branch.Refusal(view, new LeaseIndex(), view.Revision, compacted) is { } refusal
+        ChosenTxnBranch branch = ChosenTxnBranch.Choose(view, txn);
+        return branch.Validate(view, new LeaseIndex(), view.Revision, compactRevision) is { } refusal
             ? new TxnRefusedResult(view.Revision, refusal)
             : new TxnResult(
-                view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => Select(view, read))]);
+                view.Revision, branch.Succeeded, [.. branch.Operations.Cast<TxnOp.Select>().Select(read => EtcdRange(view, read))]);
     }
 
     /// <summary>
-    /// Executes an etcd range read within a transaction. No size limit is needed, because <see cref="Admission.TxnLoad"/> has already
-    /// checked the cost.
+    /// Executes an etcd range read within a transaction. No size limit is needed, because <see cref="Admission.TxnCostEstimator"/> has
+    /// already checked the cost.
     /// </summary>
     /// <remarks>
     /// A read at a past revision returns an empty placeholder, and the caller performs the read after the transaction. That is safe because
     /// past revisions never change.
     /// </remarks>
-    internal static TxnOpResult Select(ITableView view, TxnOp.Select read)
+    internal static TxnOpResult EtcdRange(ITableView view, TxnOp.Select read)
     {
         if (read.Selection.Revision > 0)
             return new TxnOpResult.Range([], false, 0);
-        using SelectionReader reader = new(view, read.Selection, long.MaxValue);
+        using EtcdRangeReader reader = new(view, read.Selection, long.MaxValue);
         reader.Advance(long.MaxValue);
-        return Answer(reader.Take());
+        return ToResult(reader.TakeResult());
     }
 
-    internal static RangeQuery Query(TxnOp.Range range) => new(range.Keys, range.Limit, range.KeysOnly, range.CountOnly);
+    internal static RangeQuery ToQuery(TxnOp.Range range) => new(range.Keys, range.Limit, range.KeysOnly, range.CountOnly);
 
-    internal static TxnOpResult.Range Answer(RangePage page) => new(page.Records, page.More, page.Count);
+    internal static TxnOpResult.Range ToResult(RangePage page) => new(page.Records, page.More, page.Count);
 }

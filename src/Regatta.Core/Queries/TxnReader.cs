@@ -6,12 +6,12 @@ namespace Regatta.Core.Queries;
 /// Executes a read-only transaction on a table view. The results of all its ranges share the size limit of one reply. Not thread-safe; the
 /// view must stay open while the reader is used.
 /// </summary>
-public sealed class TxnReader : IAnswerReader<TxnResult>
+public sealed class TxnReader : IIncrementalQuery<TxnResult>
 {
     private readonly ITableView _view;
     private readonly TxnCommand _txn;
     private readonly PageBudget _budget;
-    private readonly CompareScan _compares;
+    private readonly TxnCompareEvaluator _compares;
     private readonly ImmutableArray<TxnOpResult>.Builder _responses = ImmutableArray.CreateBuilder<TxnOpResult>();
     private bool _succeeded;
 
@@ -28,17 +28,17 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
         _view = view;
         _txn = txn;
         _budget = new PageBudget(pageBytes);
-        _compares = new CompareScan(view, txn.Compares, emptyIsMissing: false);
+        _compares = new TxnCompareEvaluator(view, txn.Compares, emptyIsMissing: false);
     }
 
     /// <summary>Continues executing the transaction, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
-    /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
+    /// <returns>True if the response is complete. Call <see cref="TakeResult"/> to get it.</returns>
     public bool Advance(long units)
     {
-        ScanWork work = new(units);
+        ScanBudget work = new(units);
         if (_branch.IsDefault)
         {
-            if (_compares.AllHold(ref work) is not { } succeeded)
+            if (_compares.Evaluate(ref work) is not { } succeeded)
                 return false;
             _succeeded = succeeded;
             _branch = succeeded ? _txn.Success : _txn.Failure;
@@ -46,17 +46,17 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
 
         while (_responses.Count < _branch.Length)
         {
-            RangeQuery query = TableQueries.Query((TxnOp.Range)_branch[_responses.Count]);
+            RangeQuery query = TableQueries.ToQuery((TxnOp.Range)_branch[_responses.Count]);
             if ((query.CountsAll ? Count(query.Keys, ref work) : Scan(query, ref work)) is not { } page)
                 return false;
-            _responses.Add(TableQueries.Answer(page));
+            _responses.Add(TableQueries.ToResult(page));
             EndRange();
         }
 
         return true;
     }
 
-    public TxnResult Take() => new(_view.Revision, _succeeded, _responses.DrainToImmutable());
+    public TxnResult TakeResult() => new(_view.Revision, _succeeded, _responses.DrainToImmutable());
 
     public void Dispose()
     {
@@ -64,14 +64,14 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
         _compares.Dispose();
     }
 
-    private RangePage? Scan(in RangeQuery query, ref ScanWork work) =>
+    private RangePage? Scan(in RangeQuery query, ref ScanBudget work) =>
         (_scan ??= new RangeScan(_view, query)).Advance(_budget, ref work) ? _scan.Take() : null;
 
-    private RangePage? Count(KeyRange keys, ref ScanWork work)
+    private RangePage? Count(KeyRange keys, ref ScanBudget work)
     {
         if (_counter is null)
-            _budget.OpenAnswer();
-        return (_counter ??= new KeyCounter(_view, keys)).Advance(ref work) ? _counter.Take() : null;
+            _budget.BeginResponse();
+        return (_counter ??= new KeyCounter(_view, keys)).Advance(ref work) ? _counter.TakeResult() : null;
     }
 
     private void EndRange()

@@ -12,17 +12,22 @@ namespace Regatta.Node.Composition;
 
 /// <summary>Starts the etcd-compatible ports, each of which serves one table.</summary>
 internal sealed class EtcdPorts(
-    EtcdServices etcd, EtcdHttpApi etcdHttp, LeaderPresence leaders, GrpcServers servers, NodeCertificates certificates,
+    EtcdServiceFactory etcd, EtcdHttpApi etcdHttp, RequireLeaderCheck leaders, GrpcServers servers, NodeCertificates certificates,
     NodeOptions options)
 {
-    public Task<ListenAddress> StartAsync(EtcdPort table, Port v1, ClientConnections clients, CancellationToken cancellationToken)
+    public Task<ListenAddress> StartAsync(EtcdPort table, PortCallPolicy v1, ClientConnections clients, CancellationToken cancellationToken)
     {
         ByteString name = ByteString.CopyFromUtf8(table.Table);
-        Port port = v1 with { StatusOf = EtcdErrors.StatusOf, HasEtcdRules = true, Admit = call => leaders.Admit(call, name) };
+        PortCallPolicy port = v1 with
+        {
+            ErrorToStatus = EtcdErrors.StatusOf,
+            UsesEtcdSemantics = true,
+            AdmissionCheck = call => leaders.ThrowIfNoLeader(call, name),
+        };
         return servers.StartAsync(
-            "etcd.listen", options.ApiAddress with { Port = table.Number }, certificates.Api, port, AddServices, clients,
-            etcdHttp.For(table.Table, port, AddServices), cancellationToken);
+            "etcd.listen", options.ApiAddress with { Port = table.Number }, certificates.ApiSecurity, port, AddServices, clients,
+            etcdHttp.CreateHandler(table.Table, port, AddServices), cancellationToken);
 
-        void AddServices(IServicePort services) => etcd.AddTo(services, table.Table);
+        void AddServices(IGrpcServiceRegistry services) => etcd.AddTo(services, table.Table);
     }
 }

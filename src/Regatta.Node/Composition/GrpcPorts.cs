@@ -15,14 +15,15 @@ namespace Regatta.Node.Composition;
 /// components, and stop before them.
 /// </summary>
 internal sealed partial class GrpcPorts(
-    Port v1Port, V1Services v1, ReplicationServices replication, SiteAdmission admission, EtcdPorts etcd, GrpcServers servers,
-    PortFactory factory, NodeAddresses addresses, NodeCertificates certificates, NodeOptions options, ILogger<GrpcPorts> logger)
+    PortCallPolicy v1Port, V1Services v1, ReplicationServices replication, ReplicationPortAdmission admission, EtcdPorts etcd,
+    GrpcServers servers, PortFactory factory, NodeAddresses addresses, NodeCertificates certificates, NodeOptions options,
+    ILogger<GrpcPorts> logger)
     : IHostedService
 {
-    public ClientConnections Clients { get; } = factory.ForClients();
+    public ClientConnections Clients { get; } = factory.CreateClientConnections();
 
     /// <summary>The error handling and ID token settings of the native API (regatta.v1). Its gRPC and JSON endpoints share them.</summary>
-    public Port V1 => v1Port;
+    public PortCallPolicy V1 => v1Port;
 
     /// <summary>The bound address of the replication port. Null if that port is disabled or has not started.</summary>
     public ListenAddress? ReplicationAddress { get; private set; }
@@ -34,17 +35,17 @@ internal sealed partial class GrpcPorts(
         if (options.ServesFollowers)
         {
             ReplicationAddress = await servers.StartAsync(
-                "replication.address", options.ReplicationAddress!, certificates.Replication,
-                V1 with { Admit = admission.Admit, Strangers = admission, IsForSites = true }, replication.AddTo, factory.ForSites(),
-                http: null, cancellationToken);
-            addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
+                "replication.address", options.ReplicationAddress!, certificates.ReplicationSecurity,
+                V1 with { AdmissionCheck = admission.Admit, AuthenticationCheck = admission, IsReplicationPort = true }, replication.AddTo,
+                factory.CreateSiteConnections(), http: null, cancellationToken);
+            addresses.ReplicationUrl = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 
         addresses.AreBound = true;
-        addresses.Api = await servers.StartAsync(
-            "api.address", options.ApiAddress, certificates.Api, V1, v1.AddTo, Clients, http: null, cancellationToken);
-        foreach (EtcdPort table in options.Etcd.Ports)
-            addresses.BoundEtcd(table.Table, await etcd.StartAsync(table, V1, Clients, cancellationToken));
+        addresses.ApiAddress = await servers.StartAsync(
+            "api.address", options.ApiAddress, certificates.ApiSecurity, V1, v1.AddTo, Clients, http: null, cancellationToken);
+        foreach (EtcdPort etcdPort in options.Etcd.Ports)
+            addresses.SetEtcdPort(etcdPort.Table, await etcd.StartAsync(etcdPort, V1, Clients, cancellationToken));
     }
 
     public Task StopAsync(CancellationToken cancellationToken) => servers.StopAsync(cancellationToken);

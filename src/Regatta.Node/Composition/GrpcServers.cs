@@ -9,18 +9,19 @@ using Regatta.Server.Sites.Feed;
 namespace Regatta.Node.Composition;
 
 /// <summary>Starts the servers behind a node's gRPC ports, and drains them together at shutdown.</summary>
-internal sealed class GrpcServers(PortFactory factory, LocalReads reads, TableFeeds feeds, TimeProvider time, ILoggerFactory loggers)
+internal sealed class GrpcServers(PortFactory factory, LocalReads reads, ReplicationSource feeds, TimeProvider time, ILoggerFactory loggers)
 {
     // How long running calls get to finish at shutdown. Chosen so that the shutdown, including closing the ports, takes under ten seconds.
-    private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
+    private static readonly TimeSpan DrainTimeout = TimeSpan.FromSeconds(6);
 
     private readonly List<IPortServer> _servers = [];
 
     public async Task<ListenAddress> StartAsync(
-        string option, ListenAddress address, PortSecurity? security, Port port, Action<IServicePort> addServices,
+        string option, ListenAddress address, PortTlsSettings? security, PortCallPolicy port, Action<IGrpcServiceRegistry> addServices,
         ClientConnections connections, RequestDelegate? http, CancellationToken cancellationToken)
     {
-        IPortServer server = factory.Grpc(option, address, factory.Tls(option, security), port, addServices, connections, loggers, http);
+        IPortServer server =
+            factory.BuildGrpc(option, address, factory.CreateTls(option, security), port, addServices, connections, loggers, http);
         _servers.Add(server);
         await factory.StartAsync(server, option, cancellationToken);
         return server.Address;
@@ -31,12 +32,13 @@ internal sealed class GrpcServers(PortFactory factory, LocalReads reads, TableFe
     {
         try
         {
-            using TimeLimit drained = new(DrainTime, time, cancellationToken);
-            await Task.WhenAll(_servers.Select(server => server.StopAsync(drained.Token)));
+            using TimeLimit drainLimit = new(DrainTimeout, time, cancellationToken);
+            await Task.WhenAll(_servers.Select(server => server.StopAsync(drainLimit.Token)));
             // Wait for streaming range reads and snapshot transfers to end, even if they were aborted. Until then they keep table files
             // open.
-            using CancellationTokenSource ended = new(PortFactory.CloseTime, time);
-            await Task.WhenAll(reads.Iterations.IdleAsync(ended.Token), feeds.Snapshots.IdleAsync(ended.Token));
+            using CancellationTokenSource closeLimit = new(PortFactory.CloseTimeout, time);
+            await Task.WhenAll(
+                reads.RangeStreamLimiter.WaitForIdleAsync(closeLimit.Token), feeds.SnapshotLimit.WaitForIdleAsync(closeLimit.Token));
         }
         finally
         {

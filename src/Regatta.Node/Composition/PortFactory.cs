@@ -13,33 +13,34 @@ namespace Regatta.Node.Composition;
 internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment environment, TimeProvider time, ILoggerFactory loggers)
 {
     /// <summary>How long a port may take to close once its calls have ended or were aborted.</summary>
-    public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
+    public static readonly TimeSpan CloseTimeout = TimeSpan.FromSeconds(1);
 
     private readonly ILogger _logger = loggers.CreateLogger<PortFactory>();
     private readonly LoadShedder _shedder = new(loggers.CreateLogger<LoadShedder>());
 
     // The memory budget for in-flight calls. The default is only an eighth of the GC heap limit, because a message can have three copies in
     // memory: the received bytes, the parsed object, and the bytes sent to the log or the client.
-    private readonly long _bytes =
+    private readonly long _callBudgetBytes =
         options.MaxCallBytes > 0
             ? options.MaxCallBytes
             : Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 8, 16L << 20, 1L << 30);
 
-    public BuildGrpcServer Grpc => environment.BuildGrpcServer;
+    public BuildGrpcServer BuildGrpc => environment.BuildGrpcServer;
 
     /// <summary>Creates the connection and memory limits that the client ports (api.address and etcd.listen) share.</summary>
-    public ClientConnections ForClients() => Connections(_bytes, eighths: 5, options.ApiMaxConcurrentConnections);
+    public ClientConnections CreateClientConnections() =>
+        CreateConnections(_callBudgetBytes, eighths: 5, options.ApiMaxConcurrentConnections);
 
     /// <summary>
     /// Creates the connection and memory limits of the replication port (replication.address). It has its own limits so that clients cannot
     /// starve replication.
     /// </summary>
-    public ClientConnections ForSites() => Connections(_bytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
+    public ClientConnections CreateSiteConnections() =>
+        CreateConnections(_callBudgetBytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
 
-    /// <summary>Creates the connection and memory limits of the HTTP port (rest.address).</summary>
-    public ClientConnections ForTools() => Connections(_bytes / 4, eighths: 1, connections: 0);
+    public ClientConnections CreateHttpConnections() => CreateConnections(_callBudgetBytes / 4, eighths: 1, maxConnections: 0);
 
-    public TlsPort? Tls(string option, PortSecurity? security) =>
+    public TlsPort? CreateTls(string option, PortTlsSettings? security) =>
         security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());
 
     /// <summary>Starts a port's server. Logs a message if other machines can reach it without TLS.</summary>
@@ -53,18 +54,18 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     public async Task CloseAsync(IPortServer server)
     {
-        using CancellationTokenSource limit = new(CloseTime, time);
+        using CancellationTokenSource limit = new(CloseTimeout, time);
         await server.StopAsync(limit.Token);
         await server.DisposeAsync();
     }
 
     /// <summary>Creates a port's connection and memory limits.</summary>
     /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
-    private ClientConnections Connections(long bytes, int eighths, long connections)
+    private ClientConnections CreateConnections(long bytes, int eighths, long maxConnections)
     {
-        long files = options.OpenFiles.Connections * eighths / 8;
+        long files = options.OpenFiles.MaxConnections * eighths / 8;
         ClientConnections port = new(
-            ConnectionLimits.Of(bytes, files, connections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes), time,
+            ListenerLimits.FromResources(bytes, files, maxConnections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes), time,
             loggers.CreateLogger<ClientConnections>())
         { Heap = _shedder.Heap };
         _shedder.Add(port);

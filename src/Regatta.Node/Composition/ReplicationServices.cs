@@ -11,12 +11,13 @@ namespace Regatta.Node.Composition;
 
 /// <summary>Registers the services that other sites call. A relay passes the calls for the leader site on to its upstream.</summary>
 internal sealed class ReplicationServices(
-    LogService log, SnapshotService snapshots, MetadataService metadata, InvitationsService invitations, KvService kv, TablesService tables,
-    EtcdForwardedService forwarded, ReleaseService releases, RelayedCalls relayed, LeaderSiteCalls leaderSite, ReplyReservations replies)
+    ReplicationLogService log, SnapshotService snapshots, ReplicationMetadataService metadata, InvitationsService invitations, KvService kv,
+    TablesService tables, EtcdForwardedService forwarded, ReleaseService releases, CallRelayPolicy relayed, LeaderSiteCallRunner leaderSite,
+    ReplyMemoryReserver replies)
 {
-    public void AddTo(IServicePort plain)
+    public void AddTo(IGrpcServiceRegistry plain)
     {
-        RelayingPort port = new(plain, relayed, leaderSite, replies);
+        RelayingServiceRegistry port = new(plain, relayed, leaderSite, replies);
         port.Add(binder => Log.BindService(binder, log));
         port.Add(binder => Snapshot.BindService(binder, snapshots));
         port.Add(binder => Metadata.BindService(binder, metadata));

@@ -16,23 +16,23 @@ namespace Regatta.Node.Metrics;
 /// observable instruments (those read on demand), sized for the current number of tables.
 /// </remarks>
 internal sealed partial class MetricsEndpoint(
-    PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, FollowingMetrics following, ServedTables served)
+    PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, ReplicationMetrics replication, ServedTables served)
 {
     // The number of time series to allocate for a metric, in addition to one per table. They leave room for other labels, and for tables
     // that are created during a scrape.
-    private const int SpareSeries = 100;
+    private const int SpareSeriesPerMetric = 100;
 
     // The number of time series to allocate for call metrics, which have one for each gRPC method and status code.
-    private const int CallSeries = 2000;
+    private const int MaxCallMetricSeries = 2000;
 
-    private static readonly string[] Meters =
-        [NodeTelemetry.ProcessMeter, CallStatistics.MeterName, NodeMetrics.MeterName, FollowingMetrics.MeterName];
+    private static readonly string[] MeterNames =
+        [NodeTelemetry.ProcessMeterName, GrpcCallMetrics.MeterName, NodeMetrics.MeterName, ReplicationMetrics.MeterName];
 
     /// <summary>
     /// Creates the exporter for instruments that record values as they occur, such as histograms. It lives as long as the node.
     /// </summary>
-    public static PrometheusExport Recorded(IMeterFactory meters) =>
-        new(Meters, instrument => instrument.IsObservable ? 0 : MostSeries(instrument, meters, tables: 0));
+    public static PrometheusExport CreateRecordingExport(IMeterFactory meters) =>
+        new(MeterNames, instrument => instrument.IsObservable ? 0 : MaxSeries(instrument, meters, tableCount: 0));
 
     public async Task ServeAsync(HttpContext http)
     {
@@ -48,27 +48,27 @@ internal sealed partial class MetricsEndpoint(
     /// <summary>Returns the text of /metrics, or null if an exporter fails.</summary>
     public async Task<string?> ReadAsync()
     {
-        node.Renew();
-        following.Renew();
+        node.Refresh();
+        replication.Refresh();
         TouchCounters();
         using MemoryStream text = new();
         return await TryWriteObservedAsync(text) && await recorded.TryWriteAsync(text)
-            ? EmptyLabels().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1")
+            ? EmptyLabelsPattern().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1")
             : null;
     }
 
     // Matches the empty braces in the exporter's "name{} 1", so that we can remove them. Simple parsers, such as the one in `etcdctl check
     // datascale`, need "name 1".
     [GeneratedRegex(@"^(\w+)\{\}", RegexOptions.Multiline)]
-    private static partial Regex EmptyLabels();
+    private static partial Regex EmptyLabelsPattern();
 
-    private static int MostSeries(Instrument instrument, IMeterFactory own, int tables) => instrument.Meter.Name switch
+    private static int MaxSeries(Instrument instrument, IMeterFactory nodeMeters, int tableCount) => instrument.Meter.Name switch
     {
-        NodeTelemetry.ProcessMeter => SpareSeries,
-        _ when instrument.Meter.Scope != own => 0,
-        CallStatistics.MeterName => CallSeries,
-        FollowingMetrics.MeterName => (tables + SpareSeries) * FollowingMetrics.States.Length,
-        _ => tables + SpareSeries,
+        NodeTelemetry.ProcessMeterName => SpareSeriesPerMetric,
+        _ when instrument.Meter.Scope != nodeMeters => 0,
+        GrpcCallMetrics.MeterName => MaxCallMetricSeries,
+        ReplicationMetrics.MeterName => (tableCount + SpareSeriesPerMetric) * ReplicationMetrics.States.Length,
+        _ => tableCount + SpareSeriesPerMetric,
     };
 
     // Adds zero to each process-wide counter, so that it is exported before its first increment. Otherwise the exporter would omit it, and
@@ -78,7 +78,7 @@ internal sealed partial class MetricsEndpoint(
         using MeterListener listener = new();
         listener.InstrumentPublished = static (instrument, _) =>
         {
-            if (instrument is Counter<long> { Meter.Name: NodeTelemetry.ProcessMeter } counter)
+            if (instrument is Counter<long> { Meter.Name: NodeTelemetry.ProcessMeterName } counter)
                 counter.Add(0);
         };
         listener.Start();
@@ -86,8 +86,9 @@ internal sealed partial class MetricsEndpoint(
 
     private async Task<bool> TryWriteObservedAsync(MemoryStream text)
     {
-        int tables = served.Snapshot.Tables.Count;
-        using PrometheusExport observed = new(Meters, instrument => instrument.IsObservable ? MostSeries(instrument, meters, tables) : 0);
+        int tableCount = served.Snapshot.Tables.Count;
+        using PrometheusExport observed =
+            new(MeterNames, instrument => instrument.IsObservable ? MaxSeries(instrument, meters, tableCount) : 0);
         return await observed.TryWriteAsync(text);
     }
 }

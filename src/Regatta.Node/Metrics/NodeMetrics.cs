@@ -23,49 +23,50 @@ internal sealed class NodeMetrics
 
     /// <param name="backups">Null if this node has no scheduled backups.</param>
     public NodeMetrics(IMeterFactory meters, TableMetrics tables, ResourceMetrics resources, SiteLeadership leadership, WriteGate gate,
-        Readiness readiness, StalenessGauge staleness, NodeCertificates certificates, AccessControl access, ReleaseHealth releases,
-        SiteReports sites, NodeProgress progress, ClockSkew clocks, BackupSchedule? backups = null)
+        NodeReadiness readiness, StalenessGauge staleness, NodeCertificates certificates, AccessPolicyCache access, ReleaseHealth releases,
+        SiteHealthQueries sites, NodeStallDetector progress, ClockSkewMonitor clocks, BackupScheduler? backups = null)
     {
         _tables = tables;
         Meter meter = meters.Create(MeterName);
         tables.AddTo(meter);
         meter.CreateObservableGauge(StalenessGauge.Name, staleness.Measure, null, StalenessGauge.Description);
         meter.CreateObservableGauge(
-            "regatta_ready", () => readiness.Reasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");
-        meter.CreateObservableGauge("regatta_stalled", () => Stalls(progress), null,
+            "regatta_ready", () => readiness.GetNotReadyReasons().Count == 0 ? 1 : 0, null, "1 if every table accepts writes.");
+        meter.CreateObservableGauge("regatta_stalled", () => MeasureStalls(progress), null,
             "1 if the node cannot serve current data or take writes. The cause is disk, no_leader, cut_off or stale.");
-        meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodes, null,
+        meter.CreateObservableGauge("regatta_unreachable_nodes", () => readiness.UnreachableNodeCount, null,
             "Number of nodes in the site that this node is not connected to.");
         meter.CreateObservableGauge(
-            "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
+            "regatta_site_leads", () => leadership.IsLeaderSite ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
         meter.CreateObservableGauge("regatta_site_holds_writes", () => gate.IsHoldingWrites ? 1 : 0, null,
             "1 if this node of the leader site refuses writes, because another site may have been promoted.");
-        meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
+        meter.CreateObservableGauge("regatta_site_epoch", () => leadership.LatestEpoch.Number, null,
             "Current site epoch. Increases whenever the leader site changes.");
-        meter.CreateObservableGauge("regatta_clock_skew_seconds", () => clocks.LargestSeconds, null,
+        meter.CreateObservableGauge("regatta_clock_skew_seconds", () => clocks.MaxSkewSeconds, null,
             "Largest difference that this node has recently measured between its clock and that of a peer or its upstream.");
-        SiteGauge.Create(meter, sites, leadership);
+        SiteHealthGauge.Create(meter, sites, leadership);
         meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
             "Number of tokens and access rules that were revoked at a former leader site but are still valid.");
         meter.CreateObservableGauge(
             "regatta_certificate_not_after_seconds",
-            () => certificates.Expiry.Select(
-                static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
+            () => certificates.ExpiryByFile.Select(
+                static entry =>
+                    new Measurement<long>(entry.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", entry.File))),
             null,
             "Earliest expiry time in a certificate or CA file that is in use, in seconds since the Unix epoch.");
         ReleaseGauges.AddTo(meter, releases);
         if (backups is not null)
-            meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,
+            meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.NewestBackupAge.TotalSeconds, null,
                 "Age of the data in the newest scheduled backup in backup.storage, or the node's uptime if there is no backup.");
         resources.AddTo(meter);
     }
 
-    /// <inheritdoc cref="Reading{T}.Renew"/>
-    public void Renew() => _tables.Renew();
+    /// <inheritdoc cref="ScrapeCache{T}.Refresh"/>
+    public void Refresh() => _tables.Renew();
 
-    private static IEnumerable<Measurement<int>> Stalls(NodeProgress progress)
+    private static IEnumerable<Measurement<int>> MeasureStalls(NodeStallDetector progress)
     {
-        StallCause? first = progress.Impairments().FirstOrDefault()?.Cause;
+        StallCause? first = progress.GetImpairments().FirstOrDefault()?.Cause;
         return Enum.GetValues<StallCause>().Select(cause => new Measurement<int>(
             cause == first ? 1 : 0,
             new KeyValuePair<string, object?>("cause", JsonNamingPolicy.SnakeCaseLower.ConvertName(cause.ToString()))));

@@ -8,7 +8,7 @@ namespace Regatta.Node.Metrics;
 internal static class ProcessMetrics
 {
     // Read the start time only once: it is derived from the wall clock, so it would change whenever the clock is adjusted.
-    private static readonly long ProcessStart = Read(static self => new DateTimeOffset(self.StartTime).ToUnixTimeSeconds());
+    private static readonly long StartTimeSeconds = Read(static process => new DateTimeOffset(process.StartTime).ToUnixTimeSeconds());
 
     public static void AddTo(Meter meter)
     {
@@ -20,16 +20,17 @@ internal static class ProcessMetrics
         meter.CreateObservableCounter("process_cpu_seconds_total", static () => Environment.CpuUsage.TotalTime.TotalSeconds, null,
             "User and system CPU time of the process, in seconds.");
         meter.CreateObservableGauge(
-            "process_open_fds", static () => Read(static self => self.HandleCount), null, "Open file descriptors of the process.");
-        meter.CreateObservableGauge("process_max_fds", ThisProcess.MaxOpenFiles, null, "Limit of open file descriptors.");
+            "process_open_fds", static () => Read(static process => process.HandleCount), null, "Open file descriptors of the process.");
+        meter.CreateObservableGauge("process_max_fds", ThisProcess.GetMaxOpenFiles, null, "Limit of open file descriptors.");
         meter.CreateObservableGauge(
-            "process_threads", static () => Read(static self => self.Threads.Count), null, "Threads of the process.");
-        meter.CreateObservableGauge("process_virtual_memory_bytes", static () => Read(static self => self.VirtualMemorySize64), null,
+            "process_threads", static () => Read(static process => process.Threads.Count), null, "Threads of the process.");
+        meter.CreateObservableGauge("process_virtual_memory_bytes", static () => Read(static process => process.VirtualMemorySize64), null,
             "Virtual memory of the process, in bytes. Most of it is only reserved.");
         meter.CreateObservableGauge(
             "process_resident_memory_bytes", static () => Environment.WorkingSet, null, "Resident memory of the process, in bytes.");
         meter.CreateObservableGauge(
-            "process_start_time_seconds", static () => ProcessStart, null, "Start time of the process, in seconds since the Unix epoch.");
+            "process_start_time_seconds", static () => StartTimeSeconds, null,
+            "Start time of the process, in seconds since the Unix epoch.");
         meter.CreateObservableCounter(
             "regatta_allocated_bytes_total", static () => GC.GetTotalAllocatedBytes(), null,
             "Bytes that the process has allocated on the managed heap.");
@@ -42,9 +43,9 @@ internal static class ProcessMetrics
             "Time for which garbage collections have paused the process, in seconds.");
     }
 
-    private static long Read(Func<Process, long> figure)
+    private static long Read(Func<Process, long> selector)
     {
-        using Process self = Process.GetCurrentProcess();
-        return figure(self);
+        using Process process = Process.GetCurrentProcess();
+        return selector(process);
     }
 }

@@ -18,15 +18,15 @@ internal sealed class PrometheusExport : IDisposable
     private readonly MeterProvider _provider;
     private readonly RequestDelegate _scrape;
 
-    /// <param name="mostSeries">Returns how many time series to allocate for an instrument, or 0 to leave the instrument out.</param>
-    public PrometheusExport(string[] meters, Func<Instrument, int> mostSeries)
+    /// <param name="maxSeries">Returns how many time series to allocate for an instrument, or 0 to leave the instrument out.</param>
+    public PrometheusExport(string[] meters, Func<Instrument, int> maxSeries)
     {
         _provider = Sdk.CreateMeterProviderBuilder()
             // Use an empty configuration. By default the SDK reads environment variables, and OTEL_SDK_DISABLED would leave /metrics empty.
             .ConfigureServices(static services => services.AddSingleton<IConfiguration>(new ConfigurationBuilder().Build()))
             .AddMeter(meters)
-            .AddView(instrument => mostSeries(instrument) is > 0 and var most
-                ? new MetricStreamConfiguration { CardinalityLimit = most }
+            .AddView(instrument => maxSeries(instrument) is > 0 and var limit
+                ? new MetricStreamConfiguration { CardinalityLimit = limit }
                 : MetricStreamConfiguration.Drop)
             .AddPrometheusExporter(static options =>
                 (options.ScrapeResponseCacheDurationMilliseconds, options.ScopeInfoEnabled, options.TargetInfoEnabled) = (0, false, false))

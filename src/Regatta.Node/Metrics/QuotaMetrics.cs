@@ -5,26 +5,26 @@ using Regatta.Server.Kv.Quotas;
 namespace Regatta.Node.Metrics;
 
 /// <summary>Defines the metrics of quotas, as part of <see cref="NodeMetrics"/>.</summary>
-internal sealed class QuotaMetrics(TableSizes sizes, QuotaCheck check)
+internal sealed class QuotaMetrics(TableSizeMonitor sizes, QuotaCheck check)
 {
     public void AddTo(Meter meter)
     {
         meter.CreateObservableGauge(
-            "regatta_table_quota_bytes", () => Tables(static quota => quota.MaxBytes), null,
+            "regatta_table_quota_bytes", () => MeasureTables(static quota => quota.MaxBytes), null,
             "Size quota of the table in bytes. Only for tables with a quota, at the leader site.");
         meter.CreateObservableGauge(
-            "regatta_table_quota_used_bytes", () => Tables(static quota => quota.UsedBytes), null,
+            "regatta_table_quota_used_bytes", () => MeasureTables(static quota => quota.UsedBytes), null,
             "Bytes that count against the table's size quota. Only for tables with a quota, at the leader site.");
         meter.CreateObservableCounter(
-            "regatta_quota_refusals", Refusals, null, "Writes that this node refused, by the kind of quota: size or rate.");
+            "regatta_quota_refusals", MeasureRefusals, null, "Writes that this node refused, by the kind of quota: size or rate.");
     }
 
     private static Measurement<long> Measure(long value, string label, string text) =>
         new(value, KeyValuePair.Create(label, (object?)text));
 
-    private IEnumerable<Measurement<long>> Tables(Func<SizeQuota, long> value) =>
-        sizes.Uses().Where(static quota => quota.HasUsedBytes).Select(quota => Measure(value(quota), "table", quota.Table));
+    private IEnumerable<Measurement<long>> MeasureTables(Func<SizeQuota, long> value) =>
+        sizes.GetUsage().Where(static quota => quota.HasUsedBytes).Select(quota => Measure(value(quota), "table", quota.Table));
 
-    private IEnumerable<Measurement<long>> Refusals() =>
+    private IEnumerable<Measurement<long>> MeasureRefusals() =>
         [Measure(check.SizeRefusals, "quota", "size"), Measure(check.RateRefusals, "quota", "rate")];
 }

@@ -9,11 +9,11 @@ using Regatta.Tables.Disks;
 namespace Regatta.Node.Metrics;
 
 /// <summary>Defines the gauges of what a node can run out of: disk space, memory, connections and open iterations.</summary>
-internal sealed class ResourceMetrics(LocalReads reads, ClientConnections clients, Readiness readiness, NodeOptions options)
+internal sealed class ResourceMetrics(LocalReads reads, ClientConnections clients, NodeReadiness readiness, NodeOptions options)
 {
     public void AddTo(Meter meter)
     {
-        meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "Streamed ranges in progress.");
+        meter.CreateObservableGauge("regatta_iterations", () => reads.RangeStreamLimiter.OpenCount, null, "Streamed ranges in progress.");
         meter.CreateObservableGauge(
             "regatta_disk_low",
             () => readiness.Disks.Select(static disk =>
@@ -22,7 +22,7 @@ internal sealed class ResourceMetrics(LocalReads reads, ClientConnections client
             "1 if the given node's free disk space is below disk.low-water-bytes, as far as this node knows.");
         meter.CreateObservableGauge("regatta_client_connections", () => clients.Count, null, "Open client connections.");
         meter.CreateObservableGauge(
-            "regatta_call_bytes", () => clients.Held, null, "Memory used by client calls. Limited by limits.max-call-bytes.");
+            "regatta_call_bytes", () => clients.ReservedBytes, null, "Memory used by client calls. Limited by limits.max-call-bytes.");
         meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
             "Free bytes on the file system of the data directory.");
         ProcessMetrics.AddTo(meter);

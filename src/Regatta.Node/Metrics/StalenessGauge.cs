@@ -9,7 +9,7 @@ namespace Regatta.Node.Metrics;
 /// The gauge <c>regatta_staleness_seconds</c>: for each table, an upper bound on how stale this node's copy is. Read replies report the
 /// same bound in a gRPC trailer. Thread-safe.
 /// </summary>
-internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
+internal sealed class StalenessGauge(ServedTables served, ReadFreshnessGate freshness)
 {
     public const string Name = "regatta_staleness_seconds";
 
@@ -17,26 +17,27 @@ internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
         "Upper bound on the table's staleness on this node. Writes acknowledged longer ago than this are visible. +Inf if "
         + "unknown since startup.";
 
-    private const int MostLines = 10;
+    private const int MaxListedTables = 10;
 
     /// <summary>
     /// Returns the staleness of each table. Empty if the leader site runs Go Regatta, which provides no way to measure staleness.
     /// </summary>
-    public IEnumerable<Measurement<double>> Measure() => freshness.IsKnown
+    public IEnumerable<Measurement<double>> Measure() => freshness.IsStalenessMeasurable
         ? served.Snapshot.Tables.Select(
-            table => new Measurement<double>(Seconds(table), new KeyValuePair<string, object?>("table", table.Name)))
+            table => new Measurement<double>(StalenessSeconds(table), new KeyValuePair<string, object?>("table", table.Name)))
         : [];
 
     /// <summary>Returns this gauge's values for the most stale tables, in Prometheus text format.</summary>
-    public string Stalest() => string.Concat(Measure().OrderByDescending(static one => one.Value).Take(MostLines).Select(Line));
+    public string FormatStalest() =>
+        string.Concat(Measure().OrderByDescending(static sample => sample.Value).Take(MaxListedTables).Select(FormatLine));
 
-    private static string Line(Measurement<double> one)
+    private static string FormatLine(Measurement<double> sample)
     {
-        string table = $"{one.Tags[0].Value}".Replace("\\", "\\\\").Replace("\"", "\\\"").Replace("\n", "\\n");
-        string seconds = double.IsFinite(one.Value) ? one.Value.ToString("0.###", CultureInfo.InvariantCulture) : "+Inf";
+        string table = $"{sample.Tags[0].Value}".Replace("\\", "\\\\").Replace("\"", "\\\"").Replace("\n", "\\n");
+        string seconds = double.IsFinite(sample.Value) ? sample.Value.ToString("0.###", CultureInfo.InvariantCulture) : "+Inf";
         return $"{Name}{{table=\"{table}\"}} {seconds}\n";
     }
 
-    private double Seconds(ServedTable table) =>
-        freshness.Staleness(table) is { } known ? Freshness.Milliseconds(known) / 1000.0 : double.PositiveInfinity;
+    private double StalenessSeconds(ServedTable table) =>
+        freshness.Staleness(table) is { } staleness ? ReadFreshnessGate.CeilingMs(staleness) / 1000.0 : double.PositiveInfinity;
 }

@@ -11,7 +11,7 @@ namespace Regatta.Node.Metrics;
 internal sealed class TableMetrics(
     ServedTables served, QuotaMetrics quotas, TableRepairs repairs, NodeDirectory directory, TimeProvider time)
 {
-    private readonly Reading<(ServedTable Table, GroupStatus Status)[]> _statuses =
+    private readonly ScrapeCache<(ServedTable Table, GroupStatus Status)[]> _statuses =
         new(() => [.. served.Snapshot.Tables.Select(static table => (table, table.Group.Status))], time);
 
     public void AddTo(Meter meter)
@@ -30,26 +30,26 @@ internal sealed class TableMetrics(
         quotas.AddTo(meter);
         meter.CreateObservableGauge(
             "regatta_table_withheld",
-            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.Withheld is null ? 0 : 1)),
+            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.Group.UnavailableReason is null ? 0 : 1)),
             null,
             "1 if this node is not serving the table because its state differs from the leader's or has not been checked since startup.");
         meter.CreateObservableGauge(
             "regatta_table_missing",
-            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.HasArrived ? 0 : 1)),
+            () => _statuses.Latest.Select(static one => Measure(one.Table, one.Table.IsInitialSyncDone ? 0 : 1)),
             null,
             "1 if this node has not finished fetching the table, either for the first time or after a restore.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
         meter.CreateObservableGauge("regatta_tables_damaged", () => repairs.DamagedCount, null, "Tables that wait for a repair.");
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
-        meter.CreateObservableGauge("regatta_recent_repairs", () => directory.Repairs.Recent(time.GetUtcNow()).Count, null,
+        meter.CreateObservableGauge("regatta_recent_repairs", () => directory.Repairs.GetRecent(time.GetUtcNow()).Count, null,
             "Repairs of damaged files on this node within the last day, up to 32.");
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
             meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);
     }
 
-    /// <inheritdoc cref="Reading{T}.Renew"/>
-    public void Renew() => _statuses.Renew();
+    /// <inheritdoc cref="ScrapeCache{T}.Refresh"/>
+    public void Renew() => _statuses.Refresh();
 
     private static Measurement<long> Measure(ServedTable table, long value) => new(
         value,

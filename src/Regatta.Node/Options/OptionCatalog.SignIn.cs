@@ -2,7 +2,7 @@ namespace Regatta.Node.Options;
 
 public static partial class OptionCatalog
 {
-    private static OptionDefinition[] SignIn() =>
+    private static OptionDefinition[] DefineSignIn() =>
     [
         Option("access.oidc-issuer", OptionKinds.Text, o => o.Oidc.Issuer, (o, v) => o with { Oidc = o.Oidc with { Issuer = v } },
             "Issuer URL of an OpenID Connect provider that people sign in with. Access rules name its users oidc:NAME and its groups "
@@ -25,7 +25,7 @@ public static partial class OptionCatalog
         Option("access.oidc-console-public-secret", OptionKinds.Text, o => o.Oidc.ConsolePublicSecret,
             (o, v) => o with { Oidc = o.Oidc with { ConsolePublicSecret = v } },
             "Client secret for access.oidc-console-client-id. Nodes tell it to anyone who asks."),
-        Option("access.oidc-issuers", IssuerText.Kind, o => o.NamedIssuers, (o, v) => o with { NamedIssuers = v },
+        Option("access.oidc-issuers", OidcIssuerListParser.Kind, o => o.NamedIssuers, (o, v) => o with { NamedIssuers = v },
             "Further issuers, for programs such as CI jobs and pods: a list of ISSUER.SETTING=VALUE, or a map in the configuration file. "
                 + "The settings are issuer, client-id, name-claim, groups-claim and keys-file. Access rules name the users "
                 + "oidc.ISSUER:NAME and the groups group:oidc.ISSUER:NAME."),

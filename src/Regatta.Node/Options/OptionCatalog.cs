@@ -9,43 +9,42 @@ namespace Regatta.Node.Options;
 /// </summary>
 public static partial class OptionCatalog
 {
-    /// <summary>The names and aliases of all options.</summary>
     public static IEnumerable<string> Names => All.SelectMany(option => option.Names);
 
     public static OptionDefinition? Find(string name) => ByName.GetValueOrDefault(name);
 
     /// <summary>
-    /// Applies settings to <paramref name="start"/> in order and validates the result. If an option is set twice, the last value wins.
+    /// Applies settings to <paramref name="options"/> in order and validates the result. If an option is set twice, the last value wins.
     /// </summary>
     /// <returns>The options, or all errors: messages that name the option and say what is allowed.</returns>
-    public static OptionsOutcome Apply(NodeOptions start, IEnumerable<KeyValuePair<string, string>> settings)
+    public static OptionsOutcome Apply(NodeOptions options, IEnumerable<KeyValuePair<string, string>> settings)
     {
         ImmutableArray<string>.Builder errors = ImmutableArray.CreateBuilder<string>();
         foreach ((string name, string text) in settings)
         {
             if (Find(name) is not { } option)
-                errors.Add(Unknown(name));
-            else if (option.TrySet(start, text, out NodeOptions? changed, out string? error))
-                start = changed;
+                errors.Add(UnknownOptionError(name));
+            else if (option.TrySet(options, text, out NodeOptions? changed, out string? error))
+                options = changed;
             else
                 errors.Add(error);
         }
         if (errors.Count == 0)
-            errors.AddRange(OptionRules.Problems(start));
-        return errors.Count > 0 ? new OptionsOutcome(null, errors.DrainToImmutable()) : new OptionsOutcome(start, []);
+            errors.AddRange(CrossOptionValidator.Validate(options));
+        return errors.Count > 0 ? new OptionsOutcome(null, errors.DrainToImmutable()) : new OptionsOutcome(options, []);
     }
 
     /// <summary>Returns the name of each option and its effective value as text. Secrets are masked.</summary>
-    public static IEnumerable<KeyValuePair<string, string>> Effective(NodeOptions options) =>
-        All.Select(option => KeyValuePair.Create(option.Name, Shown(option, options)));
+    public static IEnumerable<KeyValuePair<string, string>> GetEffectiveValues(NodeOptions options) =>
+        All.Select(option => KeyValuePair.Create(option.Name, FormatMasked(option, options)));
 
-    private static string Shown(OptionDefinition option, NodeOptions options)
+    private static string FormatMasked(OptionDefinition option, NodeOptions options)
     {
-        string text = option.Text(options);
-        return option.IsSecret && text.Length > 0 ? OptionDefinition.Mask : text;
+        string text = option.FormatValue(options);
+        return option.IsSecret && text.Length > 0 ? OptionDefinition.SecretMask : text;
     }
 
-    private static string Unknown(string name)
+    private static string UnknownOptionError(string name)
     {
         OptionDefinition nearest = All.MinBy(option => EditDistance.Between(option.Name, name))!;
         string hint = EditDistance.Between(nearest.Name, name) <= 3 ? $"; did you mean {nearest.Name}?" : "";

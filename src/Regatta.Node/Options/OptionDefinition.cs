@@ -18,7 +18,7 @@ public abstract class OptionDefinition
     }
 
     /// <summary>Shown instead of secrets.</summary>
-    public const string Mask = "**********";
+    public const string SecretMask = "**********";
 
     /// <summary>
     /// The option's name, such as <c>api.address</c>. It is both the flag (without leading dashes) and the key in configuration files.
@@ -28,7 +28,6 @@ public abstract class OptionDefinition
     /// <summary>Go Regatta's name for the option, if it differs. It works wherever <see cref="Name"/> does.</summary>
     public string? Alias { get; internal init; }
 
-    /// <summary>The name, then the alias if there is one.</summary>
     public IReadOnlyList<string> Names => Alias is null ? [Name] : [Name, Alias];
 
     /// <summary>The type of the value: text, flag, number, bytes, duration, address, ports, url, urls, level, list or members.</summary>
@@ -39,10 +38,8 @@ public abstract class OptionDefinition
     /// </summary>
     public string Unit { get; }
 
-    /// <summary>Describes what the option does, in one sentence.</summary>
     public string Description { get; }
 
-    /// <summary>Whether the value is a secret, which is displayed as <see cref="Mask"/>.</summary>
     public bool IsSecret { get; }
 
     /// <summary>The default as text; empty for "not set".</summary>
@@ -61,7 +58,7 @@ public abstract class OptionDefinition
     ];
 
     /// <summary>The option's value in <paramref name="options"/> as text; secrets are not masked.</summary>
-    public abstract string Text(NodeOptions options);
+    public abstract string FormatValue(NodeOptions options);
 
     /// <summary>
     /// Parses and validates the text, and creates a copy of <paramref name="options"/> with this option set to that value. Returns false if
@@ -90,26 +87,26 @@ internal sealed class OptionDefinition<T>(
     private static readonly NodeOptions Defaults = new();
 
     // Whether the value must lie between min and max. Only numbers and durations have a range. For other options, min equals max.
-    private readonly bool _ranged = !EqualityComparer<T>.Default.Equals(min, max);
+    private readonly bool _hasRange = !EqualityComparer<T>.Default.Equals(min, max);
 
-    public override string Default => kind.Write(get(Defaults));
+    public override string Default => kind.Format(get(Defaults));
 
-    public override string Range => _ranged ? $"{kind.Write(min!)} to {kind.Write(max!)}" : "";
+    public override string Range => _hasRange ? $"{kind.Format(min!)} to {kind.Format(max!)}" : "";
 
-    public override string Text(NodeOptions options) => kind.Write(get(options));
+    public override string FormatValue(NodeOptions options) => kind.Format(get(options));
 
     public override bool TrySet(
         NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error)
     {
         changed = null;
-        if (!kind.Read(text, out T value, out string? problem))
+        if (!kind.TryParse(text, out T value, out string? problem))
             error = IsSecret ? $"{Name} {problem}" : $"{Name} {problem}, not \"{text}\"";
-        else if (_ranged && (Comparer<T>.Default.Compare(value, min) < 0 || Comparer<T>.Default.Compare(value, max) > 0))
+        else if (_hasRange && (Comparer<T>.Default.Compare(value, min) < 0 || Comparer<T>.Default.Compare(value, max) > 0))
             error =
-                $"{Name} must be from {kind.Write(min!)} to {kind.Write(max!)}{(Unit.Length > 0 ? " " + Unit : "")}, "
-                + $"not {kind.Write(value)}";
-        else if (check?.Invoke(value) is { } wrong)
-            error = $"{Name} {wrong}";
+                $"{Name} must be from {kind.Format(min!)} to {kind.Format(max!)}{(Unit.Length > 0 ? " " + Unit : "")}, "
+                + $"not {kind.Format(value)}";
+        else if (check?.Invoke(value) is { } checkError)
+            error = $"{Name} {checkError}";
         else
             (changed, error) = (with(options, value), null);
         return changed is not null;

@@ -8,15 +8,15 @@ namespace Regatta.Node.Options;
 
 /// <summary>A value type of configuration options, such as duration or address, with its parser and formatter.</summary>
 /// <param name="Label">The name of the type in the documentation, such as "duration".</param>
-/// <param name="Read">Parses a value; on failure, gives an error text such as "must be a whole number".</param>
-/// <param name="Write">Formats a value as text that <paramref name="Read"/> parses to the same value.</param>
-internal sealed record OptionKind<T>(string Label, OptionReader<T> Read, Func<T, string> Write);
+/// <param name="TryParse">Parses a value; on failure, gives an error text such as "must be a whole number".</param>
+/// <param name="Format">Formats a value as text that <paramref name="TryParse"/> parses to the same value.</param>
+internal sealed record OptionKind<T>(string Label, OptionParser<T> TryParse, Func<T, string> Format);
 
 /// <summary>Parses the text of an option's value.</summary>
 /// <returns>
 /// False on failure. <paramref name="problem"/> then holds text to append to the option's name, such as "must be a whole number".
 /// </returns>
-internal delegate bool OptionReader<T>(string text, out T value, out string? problem);
+internal delegate bool OptionParser<T>(string text, out T value, out string? problem);
 
 /// <summary>
 /// The value types that options can have (text, flag, number, duration, address and so on), each with its parser and formatter.
@@ -46,7 +46,7 @@ internal static class OptionKinds
     public static readonly OptionKind<ImmutableArray<EtcdPort>> Ports = new(
         "ports", EtcdPort.TryParseAll, value => string.Join(',', value));
 
-    public static readonly OptionKind<LogLevel> Level = new("level", ReadLevel, WriteLevel);
+    public static readonly OptionKind<LogLevel> Level = new("level", ReadLevel, FormatLevel);
 
     public static readonly OptionKind<ImmutableArray<string>> List = new("list", ReadList, value => string.Join(',', value));
 
@@ -60,7 +60,7 @@ internal static class OptionKinds
         new("members", ReadMembers, value => string.Join(',', value.Select(member => $"{member.Key}={member.Value}")));
 
     public static readonly OptionKind<ImmutableDictionary<DnsEndPoint, DnsEndPoint>> Routes =
-        new("routes", RouteText.TryParse, RouteText.Format);
+        new("routes", ConnectToParser.TryParse, ConnectToParser.Format);
 
     private static bool ReadText(string text, out string value, out string? problem)
     {
@@ -82,9 +82,9 @@ internal static class OptionKinds
         problem = null;
         if (text.Length == 0)
             return true;
-        bool isRead = ReadFlag(text, out bool flag, out problem);
+        bool isValid = ReadFlag(text, out bool flag, out problem);
         value = flag;
-        return isRead;
+        return isValid;
     }
 
     private static bool ReadNumber(string text, out long value, out string? problem)
@@ -96,9 +96,9 @@ internal static class OptionKinds
 
     private static bool ReadAddress(string text, out ListenAddress value, out string? problem)
     {
-        bool read = ListenAddress.TryParse(text, out ListenAddress? address, out problem);
+        bool isValid = ListenAddress.TryParse(text, out ListenAddress? address, out problem);
         value = address!;
-        return read;
+        return isValid;
     }
 
     private static bool ReadOptionalAddress(string text, out ListenAddress? value, out string? problem)
@@ -122,7 +122,7 @@ internal static class OptionKinds
         return problem is null;
     }
 
-    private static string WriteLevel(LogLevel level) => level switch
+    private static string FormatLevel(LogLevel level) => level switch
     {
         LogLevel.Trace or LogLevel.Debug => "DEBUG",
         LogLevel.Information => "INFO",
@@ -143,7 +143,7 @@ internal static class OptionKinds
         problem = null;
         foreach (string part in text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
         {
-            if (SiteAddress.TryRead(part, out Uri? url))
+            if (SiteAddress.TryParse(part, out Uri? url))
                 urls.Add(url);
             else
                 problem = $"must be a list of http://HOST:PORT or https://HOST:PORT separated by commas (\"{part}\" is wrong)";
@@ -155,7 +155,7 @@ internal static class OptionKinds
     private static bool ReadOptionalUrl(string text, out Uri? value, out string? problem)
     {
         value = null;
-        problem = text.Length == 0 || SiteAddress.TryRead(text, out value) ? null : "must be http://HOST:PORT or https://HOST:PORT";
+        problem = text.Length == 0 || SiteAddress.TryParse(text, out value) ? null : "must be http://HOST:PORT or https://HOST:PORT";
         return problem is null;
     }
 

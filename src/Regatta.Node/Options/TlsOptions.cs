@@ -30,21 +30,21 @@ public sealed record TlsOptions
 
     internal CertificateFiles PeerFiles => Joined ?? Files;
 
-    internal CertificateFiles ApiFiles => Merged(Api.Files, Files);
+    internal CertificateFiles ApiFiles => Merge(Api.Files, Files);
 
-    internal CertificateFiles ReplicationFiles => Joined ?? Merged(Replication.Files, Files);
+    internal CertificateFiles ReplicationFiles => Joined ?? Merge(Replication.Files, Files);
 
     internal bool ApiClientAuth => Api.ClientAuth ?? ClientAuth;
 
     internal bool ReplicationClientAuth => Replication.ClientAuth ?? ClientAuth;
 
-    // Fills in the paths that are missing in `own` from `otherwise`. The key always comes from the same source as the certificate, because
-    // the two must match.
-    internal static CertificateFiles Merged(CertificateFiles own, CertificateFiles otherwise) => new()
+    // Fills in the paths that are missing in `preferred` from `fallback`. The key always comes from the same source as the certificate,
+    // because the two must match.
+    internal static CertificateFiles Merge(CertificateFiles preferred, CertificateFiles fallback) => new()
     {
-        Certificate = own.Certificate.Length > 0 ? own.Certificate : otherwise.Certificate,
-        Key = own.Certificate.Length > 0 ? own.Key : otherwise.Key,
-        Authorities = own.Authorities.Length > 0 ? own.Authorities : otherwise.Authorities,
+        Certificate = preferred.Certificate.Length > 0 ? preferred.Certificate : fallback.Certificate,
+        Key = preferred.Certificate.Length > 0 ? preferred.Key : fallback.Key,
+        Authorities = preferred.Authorities.Length > 0 ? preferred.Authorities : fallback.Authorities,
     };
 }
 

@@ -14,7 +14,7 @@ namespace Regatta.Node.Startup;
 /// </summary>
 internal sealed class NodeCertificates
 {
-    private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan TrustCheckInterval = TimeSpan.FromSeconds(1);
 
     private readonly Dictionary<CertificateFiles, CertificateStore> _stores = [];
     private readonly TimeProvider _time;
@@ -22,51 +22,52 @@ internal sealed class NodeCertificates
 
     /// <param name="hasPeers">Whether other nodes need this one for their quorum. A wrong clock then does not prevent its start.</param>
     /// <exception cref="CertificateException">A certificate, key or CA file is unreadable or invalid.</exception>
-    public NodeCertificates(NodeOptions options, RevokedKeys revoked, bool hasPeers, TimeProvider time, ILogger logger)
+    public NodeCertificates(NodeOptions options, RevokedKeyStore revokedKeys, bool hasPeers, TimeProvider time, ILogger logger)
     {
-        (Revoked, _time, _logger) = (revoked, time, logger);
+        (Revoked, _time, _logger) = (revokedKeys, time, logger);
         TlsOptions tls = options.Tls;
-        Api = Port(tls.ApiFiles, tls.ApiClientAuth);
-        CertificateFiles forSites = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
+        ApiSecurity = CreatePortSecurity(tls.ApiFiles, tls.ApiClientAuth);
+        CertificateFiles siteFiles = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
         // If this node issues certificates to joining nodes, its TLS handshake must not require one, because those nodes have none yet.
-        // Instead, SiteAdmission requires a certificate for every call except the join request.
-        Replication = Port(forSites, tls.ReplicationClientAuth && options.Join.AuthorityKey.Length == 0);
-        Rest = Port(tls.Files, tls.RestClientAuth);
-        Peers = tls.PeerFiles.Certificate.Length > 0 ? Store(tls.PeerFiles) : null;
-        LeaderSite = Store(forSites);
+        // Instead, ReplicationPortAdmission requires a certificate for every call except the join request.
+        ReplicationSecurity = CreatePortSecurity(siteFiles, tls.ReplicationClientAuth && options.Join.AuthorityKey.Length == 0);
+        RestSecurity = CreatePortSecurity(tls.Files, tls.RestClientAuth);
+        PeerCertificates = tls.PeerFiles.Certificate.Length > 0 ? GetOrAddStore(tls.PeerFiles) : null;
+        InterSiteCertificates = GetOrAddStore(siteFiles);
 
-        PortSecurity? Port(CertificateFiles files, bool needsClientCertificate) =>
-            files.Certificate.Length > 0 ? new PortSecurity(Store(files), needsClientCertificate) : null;
+        PortTlsSettings? CreatePortSecurity(CertificateFiles files, bool needsClientCertificate) =>
+            files.Certificate.Length > 0 ? new PortTlsSettings(GetOrAddStore(files), needsClientCertificate) : null;
 
-        CertificateStore Store(CertificateFiles files) => _stores.TryGetValue(files, out CertificateStore? known)
-            ? known
-            : _stores[files] = new CertificateStore(files, time, logger, ignoresFirstDates: hasPeers) { IsRevoked = revoked.Contains };
+        CertificateStore GetOrAddStore(CertificateFiles files) => _stores.TryGetValue(files, out CertificateStore? existing)
+            ? existing
+            : _stores[files] =
+                new CertificateStore(files, time, logger, skipFirstDateCheck: hasPeers) { IsKeyRevoked = revokedKeys.Contains };
     }
 
-    public RevokedKeys Revoked { get; }
+    public RevokedKeyStore Revoked { get; }
 
-    /// <summary>The hashes of the keys in this node's certificates.</summary>
-    public IEnumerable<string> OwnKeys =>
+    public IEnumerable<string> LocalKeyHashes =>
         _stores.Values.Select(static store => store.Current.Certificate?.PublicKey).OfType<PublicKey>().Select(CertificateNames.HashOf);
 
     /// <summary>The TLS settings of the client ports, or null if they do not use TLS.</summary>
-    public PortSecurity? Api { get; }
+    public PortTlsSettings? ApiSecurity { get; }
 
     /// <summary>The TLS settings of the replication port, or null if it does not use TLS.</summary>
-    public PortSecurity? Replication { get; }
+    public PortTlsSettings? ReplicationSecurity { get; }
 
     /// <summary>The TLS settings of the HTTP port, or null if it does not use TLS.</summary>
-    public PortSecurity? Rest { get; }
+    public PortTlsSettings? RestSecurity { get; }
 
     /// <summary>The certificates for connections to the other nodes of this site, or null if those connections do not use TLS.</summary>
-    public CertificateStore? Peers { get; }
+    public CertificateStore? PeerCertificates { get; }
 
     /// <summary>The certificates for connections to the leader site and other sites.</summary>
-    public CertificateStore LeaderSite { get; }
+    public CertificateStore InterSiteCertificates { get; }
 
     /// <summary>The certificate and CA files in use, each with the time at which the first of its certificates expires.</summary>
-    public IEnumerable<(string File, DateTimeOffset NotAfter)> Expiry => _stores.Values.SelectMany(static store => store.Current.Expiry)
-        .OrderBy(static expiry => expiry.NotAfter).DistinctBy(static expiry => expiry.File);
+    public IEnumerable<(string File, DateTimeOffset NotAfter)> ExpiryByFile =>
+        _stores.Values.SelectMany(static store => store.Current.ExpiryByFile)
+            .OrderBy(static expiry => expiry.NotAfter).DistinctBy(static expiry => expiry.File);
 
     /// <summary>
     /// Periodically closes connections whose certificates have expired, were revoked, or have lost their CA. Runs until cancelled.
@@ -76,7 +77,6 @@ internal sealed class NodeCertificates
             ? Task.CompletedTask
             : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
 
-    /// <summary>Reads all certificate files now.</summary>
     public void Reload()
     {
         foreach (CertificateStore store in _stores.Values)
@@ -87,6 +87,6 @@ internal sealed class NodeCertificates
     {
         foreach (CertificateStore store in _stores.Values)
             store.CloseUntrusted();
-        return Task.FromResult(CheckInterval);
+        return Task.FromResult(TrustCheckInterval);
     }
 }

@@ -8,10 +8,10 @@ using Regatta.Server.Releases.Guards;
 
 namespace Regatta.Node.Startup;
 
-/// <inheritdoc cref="GrpcServer.Build"/>
+/// <inheritdoc cref="GrpcServerBuilder.Build"/>
 internal delegate IPortServer BuildGrpcServer(
-    string option, ListenAddress address, TlsPort? tls, Port port, Action<IServicePort> addServices, ClientConnections connections,
-    ILoggerFactory loggers, RequestDelegate? http);
+    string option, ListenAddress address, TlsPort? tls, PortCallPolicy port, Action<IGrpcServiceRegistry> addServices,
+    ClientConnections connections, ILoggerFactory loggers, RequestDelegate? http);
 
 /// <summary>
 /// The factories with which a node opens its Raft groups and network connections. The defaults are the real implementations, which the
@@ -22,12 +22,12 @@ internal sealed record NodeEnvironment
     /// <summary>Null if the hosting process never reloads anything.</summary>
     public ReloadableSettings? Settings { get; init; }
 
-    public OpenGroups OpenGroups { get; init; } = GroupHosting.OpenAsync;
+    public OpenGroups OpenGroups { get; init; } = GroupHostFactory.OpenAsync;
 
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     public OpenChannel? OpenChannel { get; init; }
 
-    public BuildGrpcServer BuildGrpcServer { get; init; } = GrpcServer.Build;
+    public BuildGrpcServer BuildGrpcServer { get; init; } = GrpcServerBuilder.Build;
 
     /// <summary>
     /// Whether to start the HTTP port and the metrics exporter. They need real sockets and the real clock, so they cannot be simulated.
@@ -37,5 +37,5 @@ internal sealed record NodeEnvironment
     /// <summary>Creates the HTTP handlers for the health checks and webhooks of staged releases.</summary>
     public Func<HttpsProxy?, HostFilter, HttpMessageHandler> NewHttpHandler { get; init; } = HttpHandlers.Create;
 
-    public ISchemaEvaluator Schemas { get; init; } = SchemaProcess.OfThisMachine();
+    public ISchemaEvaluator SchemaEvaluator { get; init; } = ChildProcessSchemaEvaluator.ForThisMachine();
 }

@@ -10,23 +10,23 @@ namespace Regatta.Protocol.Channels;
 public static class BrokenCall
 {
     /// <summary>Whether the request is known not to have been sent. If so, even a write is safe to retry on another node.</summary>
-    public static bool NeverSent(RpcException e) => Of(e) is HttpRequestException failure && HadNoConnection(failure);
+    public static bool NeverSent(RpcException e) => GetTransportError(e) is HttpRequestException failure && IsConnectFailure(failure);
 
     /// <summary>Whether the call failed because the connection broke. The node may or may not have received the request.</summary>
     /// <remarks>
     /// This checks the underlying exception, not the status code: the gRPC library reports INTERNAL if a connection breaks while it is
     /// being established.
     /// </remarks>
-    public static bool Broke(RpcException e) => Of(e) is HttpRequestException or IOException;
+    public static bool Broke(RpcException e) => GetTransportError(e) is HttpRequestException or IOException;
 
     /// <summary>Briefly describes the root cause of a connection failure. Null if the error came from the node itself.</summary>
-    public static string? Cause(RpcException e) => Of(e) is { } cause ? ConnectException.Describe(cause) : null;
+    public static string? Cause(RpcException e) => GetTransportError(e) is { } cause ? ConnectException.Describe(cause) : null;
 
-    internal static bool HadNoConnection(HttpRequestException e) =>
+    internal static bool IsConnectFailure(HttpRequestException e) =>
         e.HttpRequestError is HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError
             or HttpRequestError.SecureConnectionError;
 
-    private static Exception? Of(RpcException e)
+    private static Exception? GetTransportError(RpcException e)
     {
         ArgumentNullException.ThrowIfNull(e);
         return e.Status.DebugException;

@@ -6,14 +6,15 @@ namespace Regatta.Protocol.Channels;
 /// An HTTP handler that switches to new connections when the TLS certificates are reloaded. Requests in flight finish on the old
 /// connections, which close once they are idle. Thread-safe.
 /// </summary>
-internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Certificates, SocketsHttpHandler> open) : HttpMessageHandler
+internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Certificates, SocketsHttpHandler> createHandler)
+    : HttpMessageHandler
 {
     private readonly Lock _gate = new();
-    private Certificates? _used;
+    private Certificates? _certificates;
     private HttpMessageInvoker? _invoker;
 
     protected override Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken) =>
-        Current().SendAsync(request, cancellationToken);
+        GetInvoker().SendAsync(request, cancellationToken);
 
     protected override void Dispose(bool disposing)
     {
@@ -22,13 +23,13 @@ internal sealed class CertificateRenewalHandler(CertificateStore store, Func<Cer
         base.Dispose(disposing);
     }
 
-    private HttpMessageInvoker Current()
+    private HttpMessageInvoker GetInvoker()
     {
-        Certificates newest = store.Current;
+        Certificates certificates = store.Current;
         lock (_gate)
         {
-            if (_invoker is null || _used != newest)
-                (_used, _invoker) = (newest, new HttpMessageInvoker(open(newest)));
+            if (_invoker is null || _certificates != certificates)
+                (_certificates, _invoker) = (certificates, new HttpMessageInvoker(createHandler(certificates)));
             return _invoker;
         }
     }

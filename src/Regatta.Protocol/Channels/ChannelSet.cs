@@ -16,8 +16,8 @@ public sealed class ChannelSet : IDisposable
 {
     private readonly ChannelSettings _settings;
     private readonly ConcurrentDictionary<Uri, Lazy<ChannelBase>> _channels = new();
-    private readonly ConcurrentDictionary<Uri, ReadActivity> _activity = new();
-    private volatile Nodes _nodes;
+    private readonly ConcurrentDictionary<Uri, SocketReadCounter> _receiveActivityByNode = new();
+    private volatile RouteList _routes;
 
     /// <param name="addresses">
     /// The nodes' URLs, each http://HOST:PORT or https://HOST:PORT. If the list is empty, supply addresses with <see cref="Redirect"/>
@@ -28,20 +28,20 @@ public sealed class ChannelSet : IDisposable
     public ChannelSet(ImmutableArray<Uri> addresses, ChannelSettings settings, int first = 0)
     {
         _settings = settings;
-        _nodes = New(addresses, first);
+        _routes = CreateRouteList(addresses, first);
     }
 
-    public int Count => _nodes.Addresses.Length;
+    public int Count => _routes.Addresses.Length;
 
-    public ImmutableArray<Uri> Addresses => _nodes.Addresses;
+    public ImmutableArray<Uri> Addresses => _routes.Addresses;
 
     /// <summary>The node that new calls should go to.</summary>
     public ChannelRoute Current
     {
         get
         {
-            Nodes nodes = _nodes;
-            return nodes.Route(Volatile.Read(ref nodes.Current));
+            RouteList nodes = _routes;
+            return nodes.GetRoute(Volatile.Read(ref nodes.CurrentIndex));
         }
     }
 
@@ -53,24 +53,24 @@ public sealed class ChannelSet : IDisposable
     public void Redirect(ImmutableArray<Uri> addresses, int first)
     {
         ArgumentOutOfRangeException.ThrowIfZero(addresses.Length, nameof(addresses));
-        _nodes = New(addresses, first);
+        _routes = CreateRouteList(addresses, first);
     }
 
     /// <summary>Returns the node to try after the given one. Unlike <see cref="Leave"/>, this does not switch to it.</summary>
     public ChannelRoute After(ChannelRoute route)
     {
         ArgumentNullException.ThrowIfNull(route);
-        Nodes nodes = _nodes;
-        return nodes.Route(nodes.After(route.Index));
+        RouteList nodes = _routes;
+        return nodes.GetRoute(nodes.GetNextIndex(route.Index));
     }
 
     /// <summary>Fails over from the given node to the next one. Does nothing if another caller has already switched away from it.</summary>
     public void Leave(ChannelRoute route)
     {
         ArgumentNullException.ThrowIfNull(route);
-        Nodes nodes = _nodes;
+        RouteList nodes = _routes;
         if (route.Index < nodes.Addresses.Length && nodes.Addresses[route.Index] == route.Address)
-            nodes.Switch(route.Index, nodes.After(route.Index));
+            nodes.FailOver(route.Index, nodes.GetNextIndex(route.Index));
     }
 
     public void Dispose()
@@ -84,65 +84,68 @@ public sealed class ChannelSet : IDisposable
     }
 
     /// <summary>Returns the routes to all nodes but the given one.</summary>
-    internal IEnumerable<ChannelRoute> Except(ChannelRoute route)
+    internal IEnumerable<ChannelRoute> GetRoutesExcept(ChannelRoute route)
     {
-        Nodes nodes = _nodes;
-        return Enumerable.Range(0, nodes.Addresses.Length).Where(index => nodes.Addresses[index] != route.Address).Select(nodes.Route);
+        RouteList nodes = _routes;
+        return Enumerable.Range(0, nodes.Addresses.Length).Where(index => nodes.Addresses[index] != route.Address).Select(nodes.GetRoute);
     }
 
     /// <summary>Like <see cref="Leave"/>, but fails over to a node of the caller's choice.</summary>
-    internal void Switch(ChannelRoute from, ChannelRoute to)
+    internal void FailOver(ChannelRoute from, ChannelRoute to)
     {
-        Nodes nodes = _nodes;
-        int current = Volatile.Read(ref nodes.Current);
+        RouteList nodes = _routes;
+        int current = Volatile.Read(ref nodes.CurrentIndex);
         if (nodes.Addresses[current] == from.Address && nodes.Addresses.IndexOf(to.Address) is >= 0 and var next)
-            nodes.Switch(current, next);
+            nodes.FailOver(current, next);
     }
 
     /// <summary>Calls a node that need not be listed yet. After a <see cref="Redirect"/> to it, calls use the same connection.</summary>
-    internal CallInvoker InvokerOf(Uri address) => New([address], first: 0).Route(0).Invoker;
+    internal CallInvoker GetInvoker(Uri address) => CreateRouteList([address], first: 0).GetRoute(0).Invoker;
 
-    internal ReadActivity ActivityOf(Uri address) => _activity.GetOrAdd(address, static _ => new ReadActivity());
+    internal SocketReadCounter GetReadActivity(Uri address) =>
+        _receiveActivityByNode.GetOrAdd(address, static _ => new SocketReadCounter());
 
-    private Nodes New(ImmutableArray<Uri> addresses, int first) =>
-        new(addresses, [.. addresses.Select(address => _channels.GetOrAdd(address, node => new Lazy<ChannelBase>(() => Open(node))))])
+    private RouteList CreateRouteList(ImmutableArray<Uri> addresses, int first) =>
+        new(addresses,
+        [
+            .. addresses.Select(address => _channels.GetOrAdd(address, node => new Lazy<ChannelBase>(() => OpenChannelTo(node)))),
+        ])
         {
-            MetersReplies = _settings.MetersReplies,
-            Current = addresses.IsEmpty ? 0 : first % addresses.Length,
+            LimitsResponseMemory = _settings.LimitsResponseMemory,
+            CurrentIndex = addresses.IsEmpty ? 0 : first % addresses.Length,
         };
 
-    private ChannelBase Open(Uri address) =>
-        _settings.OpenChannel?.Invoke(address, _settings, ActivityOf(address))
-        ?? new TcpChannel(address, _settings, ActivityOf(address)).Open();
+    private ChannelBase OpenChannelTo(Uri address) =>
+        _settings.OpenChannel?.Invoke(address, _settings, GetReadActivity(address))
+        ?? new TcpGrpcChannelFactory(address, _settings, GetReadActivity(address)).Open();
 
     /// <summary>One list of node addresses with their channels; <c>Redirect</c> replaces it as a whole.</summary>
-    private sealed class Nodes(ImmutableArray<Uri> addresses, Lazy<ChannelBase>[] channels)
+    private sealed class RouteList(ImmutableArray<Uri> addresses, Lazy<ChannelBase>[] channels)
     {
-        /// <summary>Index of the node in use.</summary>
-        public int Current;
+        public int CurrentIndex;
 
-        // For each node, the value of _failures at its last failure.
-        private readonly long[] _failedAt = new long[addresses.Length];
-        private long _failures;
+        // For each node, the value of _failureSequence at its last failure.
+        private readonly long[] _lastFailureSequenceByNode = new long[addresses.Length];
+        private long _failureSequence;
 
         public ImmutableArray<Uri> Addresses => addresses;
 
-        public bool MetersReplies { get; init; }
+        public bool LimitsResponseMemory { get; init; }
 
-        public ChannelRoute Route(int index)
+        public ChannelRoute GetRoute(int index)
         {
             CallInvoker invoker = channels[index].Value.CreateCallInvoker();
-            return new(index, addresses[index], MetersReplies ? new MeteredInvoker(invoker) : invoker);
+            return new(index, addresses[index], LimitsResponseMemory ? new MemoryLimitedCallInvoker(invoker) : invoker);
         }
 
         /// <summary>Returns the other node whose last failure is oldest. Among equals, it is the next in the list.</summary>
-        public int After(int index) => Enumerable.Range(index + 1, Math.Max(1, addresses.Length - 1))
-            .Select(next => next % addresses.Length).MinBy(next => Volatile.Read(ref _failedAt[next]));
+        public int GetNextIndex(int index) => Enumerable.Range(index + 1, Math.Max(1, addresses.Length - 1))
+            .Select(next => next % addresses.Length).MinBy(next => Volatile.Read(ref _lastFailureSequenceByNode[next]));
 
-        public void Switch(int from, int to)
+        public void FailOver(int from, int to)
         {
-            if (Interlocked.CompareExchange(ref Current, to, from) == from)
-                Volatile.Write(ref _failedAt[from], Interlocked.Increment(ref _failures));
+            if (Interlocked.CompareExchange(ref CurrentIndex, to, from) == from)
+                Volatile.Write(ref _lastFailureSequenceByNode[from], Interlocked.Increment(ref _failureSequence));
         }
     }
 }
@@ -183,15 +186,15 @@ public sealed record ChannelSettings
     /// <summary>The data format version that a node sends as a header in its calls to other sites. Null for clients.</summary>
     public int? FormatVersion { get; init; }
 
-    /// <summary>Whether to limit the memory of parsed replies; see <see cref="RemoteMessages"/>.</summary>
-    internal bool MetersReplies { get; init; }
+    /// <summary>Whether to limit the memory of parsed replies; see <see cref="RemoteMessageParser"/>.</summary>
+    internal bool LimitsResponseMemory { get; init; }
 
     /// <summary>Returns the proxy for a new connection to an https:// address, or null to connect directly.</summary>
-    internal Func<Uri, HttpsProxy?> ProxyFor { get; init; } = static _ => HttpsProxy.OfEnvironment;
+    internal Func<Uri, HttpsProxy?> ProxySelector { get; init; } = static _ => HttpsProxy.FromEnvironment;
 
     /// <summary>Opens channels over a custom transport, such as a simulated network. If null, channels use TCP.</summary>
     internal OpenChannel? OpenChannel { get; init; }
 }
 
 /// <summary>Opens a channel over a custom transport, such as a simulated network. The channel must be <see cref="IDisposable"/>.</summary>
-internal delegate ChannelBase OpenChannel(Uri address, ChannelSettings settings, ReadActivity activity);
+internal delegate ChannelBase OpenChannel(Uri address, ChannelSettings settings, SocketReadCounter activity);

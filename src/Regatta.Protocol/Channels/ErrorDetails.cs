@@ -17,7 +17,7 @@ public static class ErrorDetails
     public static Metadata.Entry Trailer(Status status, string reason, IDictionary<string, string>? metadata = null)
     {
         Google.Rpc.Status details =
-            new() { Code = (int)status.StatusCode, Message = status.Detail, Details = { Any.Pack(Info(reason, metadata)) } };
+            new() { Code = (int)status.StatusCode, Message = status.Detail, Details = { Any.Pack(CreateInfo(reason, metadata)) } };
         return new Metadata.Entry(MetadataName, details.ToByteArray());
     }
 
@@ -38,6 +38,6 @@ public static class ErrorDetails
         }
     }
 
-    internal static ErrorInfo Info(string reason, IDictionary<string, string>? metadata) =>
+    internal static ErrorInfo CreateInfo(string reason, IDictionary<string, string>? metadata) =>
         new() { Reason = reason, Domain = Domain, Metadata = { metadata ?? new Dictionary<string, string>() } };
 }

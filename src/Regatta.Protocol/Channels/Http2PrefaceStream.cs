@@ -9,13 +9,13 @@ namespace Regatta.Protocol.Channels;
 /// them at once. A paused server would then find them in its socket when it resumes, and execute writes that the client abandoned long ago.
 /// </summary>
 /// <param name="inner">A connection on which <see cref="ExchangeAsync"/> has succeeded. This stream owns it.</param>
-internal sealed class Http2PrefaceStream(Stream inner) : SequentialStream
+internal sealed class Http2PrefaceStream(Stream inner) : NonSeekableStream
 {
-    private const byte TlsAlert = 0x15;
+    private const byte TlsAlertRecordType = 0x15;
     private static readonly byte[] Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8.ToArray();
 
-    private bool _firstByteIsDue = true;
-    private bool _prefaceIsDue = true;
+    private bool _mustReplayFirstByte = true;
+    private bool _mustSkipPreface = true;
 
     public override bool CanRead => true;
 
@@ -24,11 +24,11 @@ internal sealed class Http2PrefaceStream(Stream inner) : SequentialStream
     /// <summary>Sends the HTTP/2 preface and waits for the first byte of the server's SETTINGS frame.</summary>
     public static async Task ExchangeAsync(Stream connection, CancellationToken token)
     {
-        byte[] first = new byte[1];
+        byte[] firstByte = new byte[1];
         try
         {
             await connection.WriteAsync(Preface, token).ConfigureAwait(false);
-            await connection.ReadExactlyAsync(first, token).ConfigureAwait(false);
+            await connection.ReadExactlyAsync(firstByte, token).ConfigureAwait(false);
         }
         catch (IOException e) when (TlsFailure.Describe(e) is null)
         {
@@ -38,9 +38,9 @@ internal sealed class Http2PrefaceStream(Stream inner) : SequentialStream
 
         // The first byte reveals the server's protocol. For HTTP/2 it is 0, because it is the high byte of the SETTINGS frame's length, and
         // that frame is short. An HTTP/1 server would answer with text.
-        if (first[0] != 0)
+        if (firstByte[0] != 0)
         {
-            throw new ConnectException(ConnectPhase.Http2Preface, first[0] == TlsAlert
+            throw new ConnectException(ConnectPhase.Http2Preface, firstByte[0] == TlsAlertRecordType
                 ? "the server there uses TLS; write https:// before its address"
                 : "the server there does not speak gRPC; is it the port for clients?");
         }
@@ -48,22 +48,22 @@ internal sealed class Http2PrefaceStream(Stream inner) : SequentialStream
 
     public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        if (!_firstByteIsDue || buffer.IsEmpty)
+        if (!_mustReplayFirstByte || buffer.IsEmpty)
             return inner.ReadAsync(buffer, cancellationToken);
         // Return the byte that ExchangeAsync has consumed.
-        _firstByteIsDue = false;
+        _mustReplayFirstByte = false;
         buffer.Span[0] = 0;
         return ValueTask.FromResult(1);
     }
 
     public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        if (!_prefaceIsDue)
+        if (!_mustSkipPreface)
             return inner.WriteAsync(buffer, cancellationToken);
         // Drop the preface that .NET's client writes, because ExchangeAsync has already sent one.
         if (!buffer.Span.StartsWith(Preface))
             throw new InvalidOperationException("the first bytes of a connection are not HTTP/2's preface");
-        _prefaceIsDue = false;
+        _mustSkipPreface = false;
         return inner.WriteAsync(buffer[Preface.Length..], cancellationToken);
     }
 

@@ -14,17 +14,17 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
     public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel)
     {
         CompressionLevel level = compressionLevel ?? CompressionLevel.Fastest;
-        return new EncodingStream(stream, (message, target) => Encode(message, target, level));
+        return new CompressOnDisposeStream(stream, (message, target) => Encode(message, target, level));
     }
 
-    public Stream CreateDecompressionStream(Stream stream) => new DecodingStream(EncodingName, new GzipDecoder(stream));
+    public Stream CreateDecompressionStream(Stream stream) => new DecompressingStream(EncodingName, new GzipDecoder(stream));
 
     private static void Encode(ReadOnlySpan<byte> message, Stream target, CompressionLevel level)
     {
         if (message.IsEmpty)
         {
             // GZipStream writes no bytes for an empty message, and Go's gRPC rejects that. Write a valid empty gzip stream instead.
-            target.Write(EmptyMember);
+            target.Write(EmptyGzipStream);
             return;
         }
 
@@ -33,6 +33,6 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
     }
 
     /// <summary>An empty message in gzip: a header without timestamp or OS, one empty final block, checksum 0 and length 0.</summary>
-    private static ReadOnlySpan<byte> EmptyMember =>
+    private static ReadOnlySpan<byte> EmptyGzipStream =>
         [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 }

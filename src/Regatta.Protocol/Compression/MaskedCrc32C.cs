@@ -9,7 +9,7 @@ namespace Regatta.Protocol.Compression;
 /// </summary>
 internal static class MaskedCrc32C
 {
-    public static uint Of(ReadOnlySpan<byte> data)
+    public static uint Compute(ReadOnlySpan<byte> data)
     {
         uint crc = uint.MaxValue;
         while (data.Length >= sizeof(ulong))

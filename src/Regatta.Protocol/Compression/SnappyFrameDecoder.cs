@@ -14,25 +14,25 @@ namespace Regatta.Protocol.Compression;
 /// one, whose content would then be skipped silently. The format has no trailer, so an input that ends between two chunks counts as
 /// complete.
 /// </remarks>
-internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
+internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecompressor
 {
     /// <summary>The maximum number of uncompressed bytes in a chunk, as the snappy framing format defines it.</summary>
-    private const int MaxChunkContent = 65_536;
+    private const int MaxUncompressedChunkBytes = 65_536;
 
     private const int ChecksumLength = 4;
     private const int HeaderLength = 4;
 
-    private byte[] _input = [];
-    private byte[] _content = [];
-    private int _position;
-    private int _end;
-    private bool _identified;
+    private byte[] _compressedBuffer = [];
+    private byte[] _decodedBuffer = [];
+    private int _decodedPosition;
+    private int _decodedEnd;
+    private bool _hasStreamIdentifier;
 
-    private static ReadOnlySpan<byte> Identifier => "sNaPpY"u8;
+    private static ReadOnlySpan<byte> StreamMagic => "sNaPpY"u8;
 
     public override int Read(Span<byte> buffer)
     {
-        while (_position == _end)
+        while (_decodedPosition == _decodedEnd)
         {
             if (!ReadChunk())
             {
@@ -40,17 +40,17 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
             }
         }
 
-        int read = Math.Min(buffer.Length, _end - _position);
-        _content.AsSpan(_position, read).CopyTo(buffer);
-        _position += read;
+        int read = Math.Min(buffer.Length, _decodedEnd - _decodedPosition);
+        _decodedBuffer.AsSpan(_decodedPosition, read).CopyTo(buffer);
+        _decodedPosition += read;
         return read;
     }
 
     public override void Dispose()
     {
-        Rent(ref _input, 0);
-        Rent(ref _content, 0);
-        _position = _end = 0;
+        EnsurePooledBuffer(ref _compressedBuffer, 0);
+        EnsurePooledBuffer(ref _decodedBuffer, 0);
+        _decodedPosition = _decodedEnd = 0;
     }
 
     /// <summary>Reads and decodes the next chunk. Throws if the input ends in the middle of it.</summary>
@@ -67,18 +67,18 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
         Require(read == HeaderLength, "it ends within a chunk's header.");
         SnappyChunkType type = (SnappyChunkType)header[0];
         int length = header[1] | (header[2] << 8) | (header[3] << 16);
-        Require(_identified || type == SnappyChunkType.StreamIdentifier, "it does not begin with the stream identifier.");
+        Require(_hasStreamIdentifier || type == SnappyChunkType.StreamIdentifier, "it does not begin with the stream identifier.");
         switch (type)
         {
             case SnappyChunkType.StreamIdentifier:
-                Require(length == Identifier.Length && ReadBody(length).SequenceEqual(Identifier), "the stream identifier is wrong.");
-                _identified = true;
+                Require(length == StreamMagic.Length && ReadBody(length).SequenceEqual(StreamMagic), "the stream identifier is wrong.");
+                _hasStreamIdentifier = true;
                 break;
             case SnappyChunkType.Compressed:
-                Decompress(ReadData(length, Snappy.GetMaxCompressedLength(MaxChunkContent), out uint checksum), checksum);
+                Decompress(ReadData(length, Snappy.GetMaxCompressedLength(MaxUncompressedChunkBytes), out uint checksum), checksum);
                 break;
             case SnappyChunkType.Uncompressed:
-                Take(ReadData(length, MaxChunkContent, out checksum), checksum);
+                CopyUncompressed(ReadData(length, MaxUncompressedChunkBytes, out checksum), checksum);
                 break;
             case SnappyChunkType.Padding:
                 Skip(length);
@@ -94,26 +94,26 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
     {
         // Check the claimed length before allocating memory for it.
         int length = Snappy.GetUncompressedLength(block);
-        Require(length is >= 0 and <= MaxChunkContent, "a chunk claims to hold more than 65,536 bytes.");
-        Rent(ref _content, length);
+        Require(length is >= 0 and <= MaxUncompressedChunkBytes, "a chunk claims to hold more than 65,536 bytes.");
+        EnsurePooledBuffer(ref _decodedBuffer, length);
         Require(
-            Snappy.TryDecompress(block, _content.AsSpan(0, length), out int written) && written == length,
+            Snappy.TryDecompress(block, _decodedBuffer.AsSpan(0, length), out int written) && written == length,
             "a chunk does not decompress to the length that it claims.");
-        Publish(length, checksum);
+        VerifyAndExposeChunk(length, checksum);
     }
 
-    private void Take(ReadOnlySpan<byte> data, uint checksum)
+    private void CopyUncompressed(ReadOnlySpan<byte> data, uint checksum)
     {
-        Rent(ref _content, data.Length);
-        data.CopyTo(_content);
-        Publish(data.Length, checksum);
+        EnsurePooledBuffer(ref _decodedBuffer, data.Length);
+        data.CopyTo(_decodedBuffer);
+        VerifyAndExposeChunk(data.Length, checksum);
     }
 
-    private void Publish(int length, uint checksum)
+    private void VerifyAndExposeChunk(int length, uint checksum)
     {
-        Require(MaskedCrc32C.Of(_content.AsSpan(0, length)) == checksum, "a chunk's checksum is wrong.");
-        _position = 0;
-        _end = length;
+        Require(MaskedCrc32C.Compute(_decodedBuffer.AsSpan(0, length)) == checksum, "a chunk's checksum is wrong.");
+        _decodedPosition = 0;
+        _decodedEnd = length;
     }
 
     private ReadOnlySpan<byte> ReadData(int length, int maxData, out uint checksum)
@@ -126,18 +126,18 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
 
     private ReadOnlySpan<byte> ReadBody(int length)
     {
-        Rent(ref _input, length);
-        Span<byte> body = _input.AsSpan(0, length);
+        EnsurePooledBuffer(ref _compressedBuffer, length);
+        Span<byte> body = _compressedBuffer.AsSpan(0, length);
         Require(compressed.ReadAtLeast(body, length, throwOnEndOfStream: false) == length, "it ends within a chunk.");
         return body;
     }
 
     private void Skip(int length)
     {
-        Rent(ref _input, Math.Min(length, MaxChunkContent));
+        EnsurePooledBuffer(ref _compressedBuffer, Math.Min(length, MaxUncompressedChunkBytes));
         while (length > 0)
         {
-            int read = compressed.Read(_input.AsSpan(0, Math.Min(length, _input.Length)));
+            int read = compressed.Read(_compressedBuffer.AsSpan(0, Math.Min(length, _compressedBuffer.Length)));
             Require(read > 0, "it ends within a chunk.");
             length -= read;
         }
@@ -147,7 +147,7 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
     /// Replaces the buffer with one from the pool if it is too small, without copying its content. A length of 0 returns the buffer to the
     /// pool. The caller must first check the length against the chunk size limit.
     /// </summary>
-    private static void Rent(ref byte[] buffer, int length)
+    private static void EnsurePooledBuffer(ref byte[] buffer, int length)
     {
         if (buffer.Length >= length && length > 0)
         {
@@ -162,11 +162,11 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
         buffer = length == 0 ? [] : ArrayPool<byte>.Shared.Rent(length);
     }
 
-    private static void Require(bool condition, string otherwise)
+    private static void Require(bool condition, string message)
     {
         if (!condition)
         {
-            throw new InvalidDataException(otherwise);
+            throw new InvalidDataException(message);
         }
     }
 }

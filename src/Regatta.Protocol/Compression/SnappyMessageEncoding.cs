@@ -12,9 +12,9 @@ internal sealed class SnappyMessageEncoding : ICompressionProvider
     public string EncodingName => "snappy";
 
     /// <summary>Ignores the compression level, because snappy has none.</summary>
-    public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel) => new EncodingStream(stream, Encode);
+    public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel) => new CompressOnDisposeStream(stream, Encode);
 
-    public Stream CreateDecompressionStream(Stream stream) => new DecodingStream(EncodingName, new SnappyFrameDecoder(stream));
+    public Stream CreateDecompressionStream(Stream stream) => new DecompressingStream(EncodingName, new SnappyFrameDecoder(stream));
 
     private static void Encode(ReadOnlySpan<byte> message, Stream target)
     {

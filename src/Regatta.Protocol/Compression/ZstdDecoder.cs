@@ -4,7 +4,7 @@ using ZstdSharp.Unsafe;
 namespace Regatta.Protocol.Compression;
 
 /// <summary>Decodes zstd frames whose window is at most 8 MiB, which is what RFC 8878 asks every decoder to support.</summary>
-internal sealed class ZstdDecoder : MessageDecoder
+internal sealed class ZstdDecoder : MessageDecompressor
 {
     /// <summary>
     /// Limits the decompression window to 2^23 bytes (8 MiB). With zstd's default limit, a sender could make us allocate 128 MiB just by

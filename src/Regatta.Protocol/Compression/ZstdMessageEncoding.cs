@@ -20,10 +20,10 @@ internal sealed class ZstdMessageEncoding : ICompressionProvider
             CompressionLevel.SmallestSize => 9, // above it, time grows much faster than size shrinks
             _ => 1,
         };
-        return new EncodingStream(stream, (message, target) => Encode(message, target, level));
+        return new CompressOnDisposeStream(stream, (message, target) => Encode(message, target, level));
     }
 
-    public Stream CreateDecompressionStream(Stream stream) => new DecodingStream(EncodingName, new ZstdDecoder(stream));
+    public Stream CreateDecompressionStream(Stream stream) => new DecompressingStream(EncodingName, new ZstdDecoder(stream));
 
     private static void Encode(ReadOnlySpan<byte> message, Stream target, int level)
     {

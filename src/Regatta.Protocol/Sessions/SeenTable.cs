@@ -23,7 +23,8 @@ public readonly record struct SeenTable(Guid History, long Number, long Revision
     /// recreated table at revision 0. After a history break, the higher revision wins, because a recovery can bring back an earlier
     /// incarnation.
     /// </remarks>
-    internal static SeenTable Later(in SeenTable one, in SeenTable other) => one.Rank().CompareTo(other.Rank()) >= 0 ? one : other;
+    internal static SeenTable Max(in SeenTable left, in SeenTable right) =>
+        left.GetSortKey().CompareTo(right.GetSortKey()) >= 0 ? left : right;
 
-    private (long, long, long) Rank() => (Revision >= LowestBreak ? Revision : 0, Number, Revision);
+    private (long, long, long) GetSortKey() => (Revision >= LowestBreak ? Revision : 0, Number, Revision);
 }

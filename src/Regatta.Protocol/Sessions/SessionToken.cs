@@ -30,37 +30,37 @@ public sealed class SessionToken
     /// <summary>The maximum length of an encoded token, in characters.</summary>
     public const int MaxLength = 1024;
 
-    private const byte Version = 1;
-    private const int HistoryBytes = 16;
-    private const int NameBytes = 8;
-    private const int MaxVarint = 9;
+    private const byte EncodingVersion = 1;
+    private const int HistoryIdBytes = 16;
+    private const int NameHashBytes = 8;
+    private const int MaxVarintBytes = 9;
     private const int MaxBytes = MaxLength / 4 * 3;
 
     // The maximum number of bytes that one table adds to an encoded token. This includes a history ID and a table count, in case the table
     // is the first one with that history ID.
-    private const int MaxEntryBytes = HistoryBytes + MaxVarint + NameBytes + MaxVarint + MaxVarint;
+    private const int MaxEntryBytes = HistoryIdBytes + MaxVarintBytes + NameHashBytes + MaxVarintBytes + MaxVarintBytes;
 
-    private readonly SortedList<Key, SeenTable> _seen;
+    private readonly SortedList<TableKey, SeenTable> _tables;
 
     // Caches the encoded token. No lock is needed, because racing threads store equal values.
-    private Metadata.Entry? _entry;
+    private Metadata.Entry? _cachedMetadataEntry;
 
-    private readonly int _size;
+    private readonly int _encodedSize;
 
-    private SessionToken(SortedList<Key, SeenTable> seen)
+    private SessionToken(SortedList<TableKey, SeenTable> entries)
     {
-        _seen = seen;
-        _size = Size();
+        _tables = entries;
+        _encodedSize = ComputeSize();
     }
 
     /// <summary>The token of a new session.</summary>
     public static SessionToken Empty { get; } = new([]);
 
     /// <summary>The token as a gRPC header or trailer.</summary>
-    public Metadata.Entry Entry => _entry ??= new Metadata.Entry(MetadataName, ToString());
+    public Metadata.Entry Entry => _cachedMetadataEntry ??= new Metadata.Entry(MetadataName, ToString());
 
     /// <summary>The number of table entries in the token. A table name that was seen in several deployments counts once for each.</summary>
-    public int Count => _seen.Count;
+    public int Count => _tables.Count;
 
     /// <summary>Parses an encoded token. An empty string yields the empty token, which starts a new session.</summary>
     /// <returns>False if the text is invalid or uses a newer format version; <paramref name="problem"/> says why.</returns>
@@ -80,10 +80,10 @@ public sealed class SessionToken
             problem = $"it has {text.Length} characters, and a token has at most {MaxLength}";
         else if (Base64Url.DecodeFromChars(text, bytes, out _, out int length) != System.Buffers.OperationStatus.Done)
             problem = "it is not base64url";
-        else if (bytes[0] != Version)
-            problem = $"its version is {bytes[0]}, and this node reads version {Version}";
-        else if (Read(bytes[1..length]) is { } seen)
-            token = new SessionToken(seen);
+        else if (bytes[0] != EncodingVersion)
+            problem = $"its version is {bytes[0]}, and this node reads version {EncodingVersion}";
+        else if (ReadEntries(bytes[1..length]) is { } entries)
+            token = new SessionToken(entries);
         else
             problem = "it was truncated or changed";
         return token is not null;
@@ -91,7 +91,7 @@ public sealed class SessionToken
 
     /// <summary>Returns the token's entry for the given table and history ID, or null if there is none.</summary>
     public SeenTable? Find(Guid history, ReadOnlySpan<byte> table) =>
-        _seen.TryGetValue(new Key(history, NameOf(table)), out SeenTable seen) ? seen : null;
+        _tables.TryGetValue(new TableKey(history, HashName(table)), out SeenTable entry) ? entry : null;
 
     /// <summary>
     /// Checks whether the session has seen a table of this name in a different deployment than the one that <c>history</c> identifies.
@@ -99,10 +99,10 @@ public sealed class SessionToken
     /// <returns>The other deployment's history ID, or null if there is none.</returns>
     public Guid? OtherHistory(Guid history, ReadOnlySpan<byte> table)
     {
-        ulong name = NameOf(table);
-        foreach (Key key in _seen.Keys)
+        ulong nameHash = HashName(table);
+        foreach (TableKey key in _tables.Keys)
         {
-            if (key.Name == name && key.History != history)
+            if (key.NameHash == nameHash && key.History != history)
                 return key.History;
         }
 
@@ -113,18 +113,18 @@ public sealed class SessionToken
     /// Whether an entry for the table can be added or updated without exceeding the token's size limit. Assumes the largest possible entry.
     /// </summary>
     public bool HasRoomFor(Guid history, ReadOnlySpan<byte> table) =>
-        _size + (Find(history, table) is null ? MaxEntryBytes : MaxVarint + MaxVarint) <= MaxBytes;
+        _encodedSize + (Find(history, table) is null ? MaxEntryBytes : MaxVarintBytes + MaxVarintBytes) <= MaxBytes;
 
     /// <summary>
     /// Returns a token that includes the given entry for a table. If the table already has a newer entry, that one is kept.
     /// </summary>
     public SessionToken With(ReadOnlySpan<byte> table, in SeenTable seen)
     {
-        Key key = new(seen.History, NameOf(table));
-        bool isKnown = _seen.TryGetValue(key, out SeenTable before);
-        SeenTable later = isKnown ? SeenTable.Later(before, seen) : seen;
+        TableKey key = new(seen.History, HashName(table));
+        bool exists = _tables.TryGetValue(key, out SeenTable existing);
+        SeenTable newest = exists ? SeenTable.Max(existing, seen) : seen;
         // Fast path: most calls see nothing new.
-        return isKnown && later == before ? this : new SessionToken(new SortedList<Key, SeenTable>(_seen) { [key] = later });
+        return exists && newest == existing ? this : new SessionToken(new SortedList<TableKey, SeenTable>(_tables) { [key] = newest });
     }
 
     /// <summary>
@@ -133,12 +133,12 @@ public sealed class SessionToken
     /// </summary>
     public SessionToken Instead(ReadOnlySpan<byte> table, in SeenTable seen)
     {
-        ulong name = NameOf(table);
-        SortedList<Key, SeenTable> all = new(_seen);
-        foreach (Key key in _seen.Keys.Where(key => key.Name == name || key.Name == ~name))
-            all.Remove(key);
-        all.Add(new Key(seen.History, name), seen);
-        return new SessionToken(all);
+        ulong nameHash = HashName(table);
+        SortedList<TableKey, SeenTable> entries = new(_tables);
+        foreach (TableKey key in _tables.Keys.Where(key => key.NameHash == nameHash || key.NameHash == ~nameHash))
+            entries.Remove(key);
+        entries.Add(new TableKey(seen.History, nameHash), seen);
+        return new SessionToken(entries);
     }
 
     /// <summary>Returns a token with the entries of both tokens. If both have an entry for a table, the newer one is kept.</summary>
@@ -146,10 +146,10 @@ public sealed class SessionToken
     {
         if (Count == 0 || other.Count == 0)
             return Count == 0 ? other : this;
-        SortedList<Key, SeenTable> all = new(_seen);
-        foreach ((Key key, SeenTable seen) in other._seen)
-            all[key] = all.TryGetValue(key, out SeenTable before) ? SeenTable.Later(before, seen) : seen;
-        return new SessionToken(all);
+        SortedList<TableKey, SeenTable> entries = new(_tables);
+        foreach ((TableKey key, SeenTable entry) in other._tables)
+            entries[key] = entries.TryGetValue(key, out SeenTable existing) ? SeenTable.Max(existing, entry) : entry;
+        return new SessionToken(entries);
     }
 
     /// <summary>
@@ -159,20 +159,20 @@ public sealed class SessionToken
     /// </summary>
     public SessionToken Join(SessionToken other)
     {
-        SortedList<Key, SeenTable> notes = [];
-        foreach ((Key key, SeenTable seen) in other._seen)
+        SortedList<TableKey, SeenTable> lowestEntries = [];
+        foreach ((TableKey key, SeenTable entry) in other._tables)
         {
-            if (seen.Number != SeenTable.NoIncarnation && _seen.TryGetValue(key, out SeenTable own) && own != seen
-                && Math.Max(own.Revision, seen.Revision) >= SeenTable.LowestBreak)
+            if (entry.Number != SeenTable.NoIncarnation && _tables.TryGetValue(key, out SeenTable local) && local != entry
+                && Math.Max(local.Revision, entry.Revision) >= SeenTable.LowestBreak)
             {
                 // We want later merges to keep the lowest revision, but Merge keeps the highest value. So store long.MaxValue minus the
                 // revision.
-                long complement = long.MaxValue - Math.Min(own.Revision, seen.Revision);
-                notes.Add(key with { Name = ~key.Name }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
+                long complement = long.MaxValue - Math.Min(local.Revision, entry.Revision);
+                lowestEntries.Add(key with { NameHash = ~key.NameHash }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
             }
         }
 
-        return Merge(other).Merge(new SessionToken(notes));
+        return Merge(other).Merge(new SessionToken(lowestEntries));
     }
 
     /// <summary>
@@ -181,7 +181,7 @@ public sealed class SessionToken
     /// table's entry.
     /// </summary>
     public long? FindLowest(Guid history, ReadOnlySpan<byte> table) =>
-        _seen.TryGetValue(new Key(history, ~NameOf(table)), out SeenTable note) ? long.MaxValue - note.Revision : null;
+        _tables.TryGetValue(new TableKey(history, ~HashName(table)), out SeenTable entry) ? long.MaxValue - entry.Revision : null;
 
     /// <summary>
     /// Encodes the token as a string. The result is at most <see cref="MaxLength"/> characters long, provided that the caller checked
@@ -192,73 +192,73 @@ public sealed class SessionToken
         if (Count == 0)
             return "";
         byte[] bytes = new byte[1 + (Count * MaxEntryBytes)];
-        bytes[0] = Version;
-        int at = 1;
+        bytes[0] = EncodingVersion;
+        int offset = 1;
         for (int i = 0; i < Count; i++)
         {
-            Key key = _seen.GetKeyAtIndex(i);
-            if (i == 0 || key.History != _seen.GetKeyAtIndex(i - 1).History)
+            TableKey key = _tables.GetKeyAtIndex(i);
+            if (i == 0 || key.History != _tables.GetKeyAtIndex(i - 1).History)
             {
-                key.History.TryWriteBytes(bytes.AsSpan(at), bigEndian: true, out _);
-                at += HistoryBytes;
-                at += Write(bytes.AsSpan(at), _seen.Keys.Count(other => other.History == key.History));
+                key.History.TryWriteBytes(bytes.AsSpan(offset), bigEndian: true, out _);
+                offset += HistoryIdBytes;
+                offset += WriteVarint(bytes.AsSpan(offset), _tables.Keys.Count(other => other.History == key.History));
             }
 
-            BinaryPrimitives.WriteUInt64BigEndian(bytes.AsSpan(at), key.Name);
-            at += NameBytes;
-            SeenTable seen = _seen.GetValueAtIndex(i);
-            at += Write(bytes.AsSpan(at), seen.Number);
-            at += Write(bytes.AsSpan(at), seen.Revision);
+            BinaryPrimitives.WriteUInt64BigEndian(bytes.AsSpan(offset), key.NameHash);
+            offset += NameHashBytes;
+            SeenTable entry = _tables.GetValueAtIndex(i);
+            offset += WriteVarint(bytes.AsSpan(offset), entry.Number);
+            offset += WriteVarint(bytes.AsSpan(offset), entry.Revision);
         }
 
-        return Base64Url.EncodeToString(bytes.AsSpan(0, at));
+        return Base64Url.EncodeToString(bytes.AsSpan(0, offset));
     }
 
-    private static ulong NameOf(ReadOnlySpan<byte> table) => XxHash3.HashToUInt64(table);
+    private static ulong HashName(ReadOnlySpan<byte> table) => XxHash3.HashToUInt64(table);
 
-    private int Size()
+    private int ComputeSize()
     {
         int size = 1;
         Guid history = default;
         for (int i = 0; i < Count; i++)
         {
-            (Key key, SeenTable seen) = (_seen.GetKeyAtIndex(i), _seen.GetValueAtIndex(i));
+            (TableKey key, SeenTable entry) = (_tables.GetKeyAtIndex(i), _tables.GetValueAtIndex(i));
             if (i == 0 || key.History != history)
-                size += HistoryBytes + Width(Count);
+                size += HistoryIdBytes + GetVarintSize(Count);
             history = key.History;
-            size += NameBytes + Width(seen.Number) + Width(seen.Revision);
+            size += NameHashBytes + GetVarintSize(entry.Number) + GetVarintSize(entry.Revision);
         }
 
         return size;
     }
 
-    private static SortedList<Key, SeenTable>? Read(ReadOnlySpan<byte> bytes)
+    private static SortedList<TableKey, SeenTable>? ReadEntries(ReadOnlySpan<byte> bytes)
     {
-        SortedList<Key, SeenTable> seen = [];
+        SortedList<TableKey, SeenTable> entries = [];
         while (!bytes.IsEmpty)
         {
-            if (bytes.Length < HistoryBytes)
+            if (bytes.Length < HistoryIdBytes)
                 return null;
-            Guid history = new(bytes[..HistoryBytes], bigEndian: true);
-            bytes = bytes[HistoryBytes..];
-            if (!TryRead(ref bytes, out long tables) || tables == 0)
+            Guid history = new(bytes[..HistoryIdBytes], bigEndian: true);
+            bytes = bytes[HistoryIdBytes..];
+            if (!TryReadVarint(ref bytes, out long tableCount) || tableCount == 0)
                 return null;
-            for (; tables > 0; tables--)
+            for (; tableCount > 0; tableCount--)
             {
-                if (bytes.Length < NameBytes)
+                if (bytes.Length < NameHashBytes)
                     return null;
-                Key key = new(history, BinaryPrimitives.ReadUInt64BigEndian(bytes));
-                bytes = bytes[NameBytes..];
-                if (!TryRead(ref bytes, out long number) || !TryRead(ref bytes, out long revision)
-                    || !seen.TryAdd(key, new SeenTable(history, number, revision)))
+                TableKey key = new(history, BinaryPrimitives.ReadUInt64BigEndian(bytes));
+                bytes = bytes[NameHashBytes..];
+                if (!TryReadVarint(ref bytes, out long number) || !TryReadVarint(ref bytes, out long revision)
+                    || !entries.TryAdd(key, new SeenTable(history, number, revision)))
                     return null;
             }
         }
 
-        return seen;
+        return entries;
     }
 
-    private static int Width(long value)
+    private static int GetVarintSize(long value)
     {
         int width = 1;
         for (; value > 0x7F; value >>= 7)
@@ -266,25 +266,25 @@ public sealed class SessionToken
         return width;
     }
 
-    private static int Write(Span<byte> into, long value)
+    private static int WriteVarint(Span<byte> destination, long value)
     {
-        int at = 0;
+        int offset = 0;
         for (; value > 0x7F; value >>= 7)
-            into[at++] = (byte)(value | 0x80);
-        into[at++] = (byte)value;
-        return at;
+            destination[offset++] = (byte)(value | 0x80);
+        destination[offset++] = (byte)value;
+        return offset;
     }
 
     // Reads a varint. Values range from 0 to 2^63-1 and take at most nine bytes.
-    private static bool TryRead(ref ReadOnlySpan<byte> bytes, out long value)
+    private static bool TryReadVarint(ref ReadOnlySpan<byte> bytes, out long value)
     {
         value = 0;
-        for (int at = 0; at < bytes.Length && at < MaxVarint; at++)
+        for (int offset = 0; offset < bytes.Length && offset < MaxVarintBytes; offset++)
         {
-            value |= (long)(bytes[at] & 0x7F) << (7 * at);
-            if ((bytes[at] & 0x80) != 0)
+            value |= (long)(bytes[offset] & 0x7F) << (7 * offset);
+            if ((bytes[offset] & 0x80) != 0)
                 continue;
-            bytes = bytes[(at + 1)..];
+            bytes = bytes[(offset + 1)..];
             return true;
         }
 
@@ -295,12 +295,12 @@ public sealed class SessionToken
     /// Identifies a table in a token by the leader site's history id and a hash of the table's name. Hashing keeps the token small even
     /// with many long names.
     /// </summary>
-    private readonly record struct Key(Guid History, ulong Name) : IComparable<Key>
+    private readonly record struct TableKey(Guid History, ulong NameHash) : IComparable<TableKey>
     {
-        public int CompareTo(Key other)
+        public int CompareTo(TableKey other)
         {
-            int histories = History.CompareTo(other.History);
-            return histories != 0 ? histories : Name.CompareTo(other.Name);
+            int order = History.CompareTo(other.History);
+            return order != 0 ? order : NameHash.CompareTo(other.NameHash);
         }
     }
 }

@@ -21,7 +21,7 @@ public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
     /// Returns the reason why a direct change to <paramref name="next"/> is invalid, or null if it is valid. At most one voter can be added
     /// or removed, so that the old and new majorities always overlap.
     /// </summary>
-    public string? WhyNot(Membership next)
+    public string? ValidateChange(Membership next)
     {
         if (next.Voters.Count == 0)
             return "a group needs a voter";

@@ -39,7 +39,6 @@ public readonly record struct NodeSet(ulong Bits)
 
     public NodeSet Except(NodeSet other) => new(Bits & ~other.Bits);
 
-    /// <summary>More than half of <paramref name="voters"/> are in this set.</summary>
     public bool IsMajorityOf(NodeSet voters) => 2 * Intersect(voters).Count > voters.Count;
 
     /// <summary>Enumerates the node ids in ascending order.</summary>
@@ -55,16 +54,16 @@ public readonly record struct NodeSet(ulong Bits)
 
     private static ulong Bit(int node) => 1UL << node;
 
-    public struct Enumerator(ulong rest)
+    public struct Enumerator(ulong remainingBits)
     {
         public int Current { get; private set; }
 
         public bool MoveNext()
         {
-            if (rest == 0)
+            if (remainingBits == 0)
                 return false;
-            Current = BitOperations.TrailingZeroCount(rest);
-            rest &= rest - 1;
+            Current = BitOperations.TrailingZeroCount(remainingBits);
+            remainingBits &= remainingBits - 1;
             return true;
         }
     }

@@ -1,6 +1,5 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>How a leader currently replicates to one follower: by probing, by pipelining entries, or by snapshot.</summary>
 public enum ProgressState
 {
     /// <summary>
@@ -22,10 +21,11 @@ public enum ProgressState
 /// <summary>A leader's record of one follower's replication progress in the current term (Raft's matchIndex and nextIndex).</summary>
 /// <param name="Match">The follower's log is durable and equal to the leader's up to this index.</param>
 /// <param name="Next">Index of the next entry to send.</param>
-/// <param name="Told">The commit index last sent to the follower.</param>
+/// <param name="SentCommit">The commit index last sent to the follower.</param>
 /// <param name="IsFollowing">The follower has replied in this term, over the current connection.</param>
 /// <param name="IsMember">
 /// The follower's own log lists it as a member, see <see cref="Message.IsMember"/>. Only then do its acknowledgements count towards a
 /// commit.
 /// </param>
-public readonly record struct Progress(int Node, long Match, long Next, ProgressState State, long Told, bool IsFollowing, bool IsMember);
+public readonly record struct Progress(
+    int Node, long Match, long Next, ProgressState State, long SentCommit, bool IsFollowing, bool IsMember);

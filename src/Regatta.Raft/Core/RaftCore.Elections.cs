@@ -4,64 +4,63 @@ namespace Regatta.Raft.Core;
 public sealed partial class RaftCore
 {
     /// <summary>The nodes that have granted this node their vote, or pre-vote, in the current election.</summary>
-    public NodeSet Votes { get; private set; }
+    public NodeSet GrantedVotes { get; private set; }
 
     /// <summary>Starts a pre-vote, and then an election if a majority agrees. Call this when the election timeout expires.</summary>
     public void Campaign()
     {
         if (Role == Role.Leader || !IsVoter)
             return;
-        Follow(Leader);
+        BecomeFollower(Leader);
         IsLeaderSilent = true;
         Role = Role.PreCandidate;
-        AskForVotes(MessageKind.PreVote);
+        RequestVotes(MessageKind.PreVote);
     }
 
-    /// <summary>Records that the leader has timed out, by setting <see cref="IsLeaderSilent"/> until the leader's next message.</summary>
-    public void MissLeader() => IsLeaderSilent = Role != Role.Leader;
+    public void OnLeaderTimeout() => IsLeaderSilent = Role != Role.Leader;
 
     /// <summary>
     /// The previous membership if the latest change is still uncommitted; otherwise the current membership. Elections consult it because a
     /// removed node may have to vote or campaign until its removal is committed (Raft dissertation, section 4.2.2).
     /// </summary>
-    private Membership Former => Log.MembershipIndex > Commit ? Log.MembershipAt(Log.MembershipIndex - 1) : Membership;
+    private Membership CommittedMembership => Log.MembershipIndex > CommitIndex ? Log.MembershipAt(Log.MembershipIndex - 1) : Membership;
 
-    private bool IsVoter => Membership.Voters.Contains(Id) || Former.Voters.Contains(Id);
+    private bool IsVoter => Membership.Voters.Contains(Id) || CommittedMembership.Voters.Contains(Id);
 
-    private void Stand()
+    private void BecomeCandidate()
     {
         if (!IsVoter)
             return;
         BeginTerm(Term + 1, vote: Id);
         Role = Role.Candidate;
-        AskForVotes(MessageKind.Vote);
+        RequestVotes(MessageKind.Vote);
     }
 
-    private void AskForVotes(MessageKind kind)
+    private void RequestVotes(MessageKind kind)
     {
         foreach (int node in Membership.Voters.Without(Id))
-            _messages.Add(new Message(kind, Id, node, Term) { Index = Log.Last, LogTerm = Log.LastTerm });
-        Count(Id);
+            _outgoingMessages.Add(new Message(kind, Id, node, Term) { Index = Log.LastIndex, LogTerm = Log.LastTerm });
+        RecordVote(Id);
     }
 
-    private void Count(int voter)
+    private void RecordVote(int voter)
     {
-        Votes = Votes.With(voter);
-        if (!Votes.IsMajorityOf(Membership.Voters))
+        GrantedVotes = GrantedVotes.With(voter);
+        if (!GrantedVotes.IsMajorityOf(Membership.Voters))
             return;
         if (Role == Role.PreCandidate)
-            Stand();
+            BecomeCandidate();
         else
-            Lead();
+            BecomeLeader();
     }
 
-    private void OnVote(Message request, bool isCurrent)
+    private void OnVote(Message request, bool isCurrentTerm)
     {
-        bool isGranted = isCurrent && (HardState.Vote == 0 || HardState.Vote == request.From) && CanVoteFor(request);
+        bool isGranted = isCurrentTerm && (HardState.Vote == 0 || HardState.Vote == request.From) && CanVoteFor(request);
         if (isGranted)
         {
             HardState = HardState with { Vote = request.From };
-            Follow(Leader);
+            BecomeFollower(Leader);
         }
 
         Reply(request, MessageKind.VoteReply, isGranted);
@@ -73,15 +72,15 @@ public sealed partial class RaftCore
     /// it has been removed and added again. See <see cref="EntryHeader"/>.
     /// </summary>
     private bool CanVoteFor(Message request) =>
-        (Membership.All.Contains(Id) || Former.All.Contains(Id))
-            && (request.LogTerm, request.Index).CompareTo((Log.LastTerm, Log.Last)) >= 0;
+        (Membership.All.Contains(Id) || CommittedMembership.All.Contains(Id))
+            && (request.LogTerm, request.Index).CompareTo((Log.LastTerm, Log.LastIndex)) >= 0;
 
-    private void Lead()
+    private void BecomeLeader()
     {
         Role = Role.Leader;
         Leader = Id;
         IsLeaderSilent = false;
-        Votes = NodeSet.Empty;
-        TrackMembers();
+        GrantedVotes = NodeSet.Empty;
+        RebuildProgress();
     }
 }

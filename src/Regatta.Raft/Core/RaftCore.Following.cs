@@ -4,7 +4,7 @@ namespace Regatta.Raft.Core;
 public sealed partial class RaftCore
 {
     /// <summary>The index up to which this node's log is known to match the current leader's.</summary>
-    public long Matched { get; private set; }
+    public long MatchIndex { get; private set; }
 
     /// <summary>
     /// Tells the core that a snapshot was installed. Entries after the snapshot are kept if the log contains the snapshot's last entry;
@@ -18,65 +18,65 @@ public sealed partial class RaftCore
     /// The term of the node that sent the snapshot. It may have increased since the snapshot was requested.
     /// </param>
     /// <returns>False if the snapshot was ignored because this node's commit index has already reached <c>index</c>.</returns>
-    public bool Restore(long index, long term, Membership membership, long senderTerm)
+    public bool OnSnapshotInstalled(long index, long term, Membership membership, long senderTerm)
     {
         if (senderTerm > Term)
             BeginTerm(senderTerm, vote: 0);
-        if (index <= Commit)
+        if (index <= CommitIndex)
             return false;
-        if (index <= Log.Last && Log.TermAt(index) == term)
+        if (index <= Log.LastIndex && Log.TermAt(index) == term)
         {
             Log.CompactTo(index);
         }
         else
         {
-            Log.Restart(index, term, membership);
-            _truncations++;
-            Durable = index;
+            Log.Reset(index, term, membership);
+            _truncationCount++;
+            DurableIndex = index;
         }
 
-        Commit = index;
-        Durable = Math.Max(Durable, index);
+        CommitIndex = index;
+        DurableIndex = Math.Max(DurableIndex, index);
         // A snapshot contains only committed entries, so it matches the log of every later leader.
-        Matched = Math.Max(Matched, index);
+        MatchIndex = Math.Max(MatchIndex, index);
         if (Leader != 0 && Role != Role.Leader)
-            Acknowledge();
+            SendAppendAck();
         return true;
     }
 
     /// <summary>Drops the entries up to <paramref name="index"/> from the log. They must have been flushed to the table's files.</summary>
-    public void Compact(long index) => Log.CompactTo(Math.Min(index, Commit));
+    public void Compact(long index) => Log.CompactTo(Math.Min(index, CommitIndex));
 
-    private Received OnAppend(Message message, bool accepts)
+    private ReceiveResult OnAppend(Message message, bool acceptsLeader)
     {
-        Accept(message.From);
-        if (!accepts || Contradicts(message))
-            return new Received(IsContradiction: true);
-        if (message.Index > Log.Last)
-            return Refuse(message, Log.Last);
-        if (message.Index > Commit && Log.TermAt(message.Index) != message.LogTerm)
-            return Refuse(message, Math.Max(Commit, Matched));
+        AcceptLeader(message.From);
+        if (!acceptsLeader || ConflictsWithCommitted(message))
+            return new ReceiveResult(HasDiverged: true);
+        if (message.Index > Log.LastIndex)
+            return RejectAppend(message, Log.LastIndex);
+        if (message.Index > CommitIndex && Log.TermAt(message.Index) != message.LogTerm)
+            return RejectAppend(message, Math.Max(CommitIndex, MatchIndex));
         // Every leader has all committed entries, so the logs match at least up to our commit index.
-        long end = Math.Max(message.Index + message.Entries.Length, Commit);
-        long appended = Append(message);
-        Matched = Math.Max(Matched, end);
-        Commit = Math.Max(Commit, Math.Min(message.Commit, end));
+        long lastIndex = Math.Max(message.Index + message.Entries.Length, CommitIndex);
+        long firstAppended = Append(message);
+        MatchIndex = Math.Max(MatchIndex, lastIndex);
+        CommitIndex = Math.Max(CommitIndex, Math.Min(message.Commit, lastIndex));
         // Acknowledge now if the entries are already on disk. Otherwise Persisted() does so after the sync.
-        if (Durable >= Matched)
-            Acknowledge();
-        return new Received(appended);
+        if (DurableIndex >= MatchIndex)
+            SendAppendAck();
+        return new ReceiveResult(firstAppended);
     }
 
-    private Received OnSnapshot(Message message, bool accepts)
+    private ReceiveResult OnSnapshot(Message message, bool acceptsLeader)
     {
-        Accept(message.From);
-        if (!accepts)
-            return new Received(IsContradiction: true);
-        if (message.Index > Commit)
-            return new Received(SnapshotIndex: message.Index);
-        Matched = Math.Max(Matched, Commit);
-        if (Durable >= Matched)
-            Acknowledge();
+        AcceptLeader(message.From);
+        if (!acceptsLeader)
+            return new ReceiveResult(HasDiverged: true);
+        if (message.Index > CommitIndex)
+            return new ReceiveResult(SnapshotIndex: message.Index);
+        MatchIndex = Math.Max(MatchIndex, CommitIndex);
+        if (DurableIndex >= MatchIndex)
+            SendAppendAck();
         return default;
     }
 
@@ -84,18 +84,19 @@ public sealed partial class RaftCore
     /// Becomes a follower of the given leader. If this node has not voted in this term, it records a vote for that leader. This keeps it
     /// from helping to elect a second leader in the same term, even after a restart.
     /// </summary>
-    private void Accept(int leader)
+    private void AcceptLeader(int leader)
     {
         if (HardState.Vote == 0)
             HardState = HardState with { Vote = leader };
         if (Role != Role.Follower || Leader != leader || IsLeaderSilent)
-            Follow(leader);
+            BecomeFollower(leader);
     }
 
     /// <summary>Whether the leader's message gives a different term for an entry that this node has committed.</summary>
-    private bool Contradicts(Message message)
+    private bool ConflictsWithCommitted(Message message)
     {
-        for (long index = Math.Max(message.Index, Log.Start); index <= Math.Min(message.Index + message.Entries.Length, Commit); index++)
+        for (long index = Math.Max(message.Index, Log.SnapshotIndex);
+            index <= Math.Min(message.Index + message.Entries.Length, CommitIndex); index++)
         {
             long term = index == message.Index ? message.LogTerm : message.Entries[(int)(index - message.Index - 1)].Term;
             if (Log.TermAt(index) != term)
@@ -113,36 +114,35 @@ public sealed partial class RaftCore
     private long Append(Message message)
     {
         long first = message.Index + 1;
-        int known = (int)Math.Clamp(Commit - message.Index, 0, message.Entries.Length);
-        while (known < message.Entries.Length && first + known <= Log.Last && Log.TermAt(first + known) == message.Entries[known].Term)
-            known++;
-        if (known == message.Entries.Length)
+        int skipCount = (int)Math.Clamp(CommitIndex - message.Index, 0, message.Entries.Length);
+        while (skipCount < message.Entries.Length && first + skipCount <= Log.LastIndex
+            && Log.TermAt(first + skipCount) == message.Entries[skipCount].Term)
+            skipCount++;
+        if (skipCount == message.Entries.Length)
             return 0;
-        if (first + known <= Log.Last)
+        if (first + skipCount <= Log.LastIndex)
         {
-            Log.TruncateFrom(first + known);
-            _truncations++;
-            Durable = Math.Min(Durable, Log.Last);
+            Log.TruncateFrom(first + skipCount);
+            _truncationCount++;
+            DurableIndex = Math.Min(DurableIndex, Log.LastIndex);
         }
 
-        foreach (EntryHeader header in message.Entries.AsSpan()[known..])
+        foreach (EntryHeader header in message.Entries.AsSpan()[skipCount..])
             Log.Append(header);
-        return first + known;
+        return first + skipCount;
     }
 
-    private void Acknowledge() =>
-        _messages.Add(new Message(MessageKind.AppendReply, Id, Leader, Term)
+    private void SendAppendAck() =>
+        _outgoingMessages.Add(new Message(MessageKind.AppendReply, Id, Leader, Term)
         {
             IsGranted = true,
-            Index = Math.Min(Matched, Durable),
+            Index = Math.Min(MatchIndex, DurableIndex),
             IsMember = Membership.All.Contains(Id),
         });
 
-    /// <summary>Queues a reply that refuses an AppendEntries because the logs do not match.</summary>
-    /// <param name="continueAfter">The prevLogIndex that the leader should try next.</param>
-    private Received Refuse(Message message, long continueAfter)
+    private ReceiveResult RejectAppend(Message message, long hintIndex)
     {
-        _messages.Add(new Message(MessageKind.AppendReply, Id, message.From, Term) { Index = message.Index, Commit = continueAfter });
+        _outgoingMessages.Add(new Message(MessageKind.AppendReply, Id, message.From, Term) { Index = message.Index, Commit = hintIndex });
         return default;
     }
 }

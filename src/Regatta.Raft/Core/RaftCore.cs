@@ -1,6 +1,5 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>A node's current role in a Raft group.</summary>
 public enum Role
 {
     Follower = 1,
@@ -19,31 +18,31 @@ public enum Role
 /// <remarks>
 /// The caller must make <see cref="HardState"/> durable before the entries of its term, and before it sends any message. A leader may send
 /// <see cref="MessageKind.Append"/> before its own copy of the entries is durable. The caller applies entries up to the lower of
-/// <see cref="Commit"/> and <see cref="Durable"/>. Invariants: <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and
+/// <see cref="CommitIndex"/> and <see cref="DurableIndex"/>. Invariants: <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and
 /// <c>Durable &lt;= Log.Last</c>.
 /// </remarks>
 public sealed partial class RaftCore
 {
-    private readonly CoreOptions _options;
-    private readonly List<Message> _messages = [];
-    private long _truncations;
+    private readonly FlowControlOptions _options;
+    private readonly List<Message> _outgoingMessages = [];
+    private long _truncationCount;
 
     /// <summary>Creates the core of a starting node, as a follower, from the state on its disk.</summary>
     /// <param name="log">The log, all of which must be durable. The core takes ownership of it.</param>
     /// <param name="commit">The initial commit index: the last entry applied to the table's data on disk.</param>
     /// <exception cref="ArgumentOutOfRangeException">The term or the commit index is inconsistent with the log.</exception>
-    public RaftCore(int id, HardState hardState, LogIndex log, long commit, CoreOptions options)
+    public RaftCore(int id, HardState hardState, LogTermIndex log, long commit, FlowControlOptions options)
     {
         ArgumentNullException.ThrowIfNull(log);
         ArgumentOutOfRangeException.ThrowIfLessThan(hardState.Term, log.LastTerm);
-        ArgumentOutOfRangeException.ThrowIfLessThan(commit, log.Start);
-        ArgumentOutOfRangeException.ThrowIfGreaterThan(commit, log.Last);
+        ArgumentOutOfRangeException.ThrowIfLessThan(commit, log.SnapshotIndex);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(commit, log.LastIndex);
         _options = options;
         Id = id;
         HardState = hardState;
         Log = log;
-        Durable = log.Last;
-        Commit = commit;
+        DurableIndex = log.LastIndex;
+        CommitIndex = commit;
     }
 
     /// <summary>Creates an independent copy for simulation. Pending outgoing messages are not copied.</summary>
@@ -51,19 +50,19 @@ public sealed partial class RaftCore
     {
         ArgumentNullException.ThrowIfNull(other);
         _options = other._options;
-        _truncations = other._truncations;
+        _truncationCount = other._truncationCount;
         _progress = [.. other._progress];
         Id = other.Id;
         HardState = other.HardState;
-        Log = new LogIndex(other.Log);
+        Log = new LogTermIndex(other.Log);
         Role = other.Role;
         Leader = other.Leader;
         IsLeaderSilent = other.IsLeaderSilent;
-        Votes = other.Votes;
-        Successor = other.Successor;
-        Commit = other.Commit;
-        Durable = other.Durable;
-        Matched = other.Matched;
+        GrantedVotes = other.GrantedVotes;
+        Transferee = other.Transferee;
+        CommitIndex = other.CommitIndex;
+        DurableIndex = other.DurableIndex;
+        MatchIndex = other.MatchIndex;
     }
 
     public int Id { get; }
@@ -72,7 +71,7 @@ public sealed partial class RaftCore
 
     public long Term => HardState.Term;
 
-    public LogIndex Log { get; }
+    public LogTermIndex Log { get; }
 
     public Membership Membership => Log.Membership;
 
@@ -88,15 +87,14 @@ public sealed partial class RaftCore
     public bool IsLeaderSilent { get; private set; }
 
     /// <summary>The commit index: entries up to here never change on any node.</summary>
-    public long Commit { get; private set; }
+    public long CommitIndex { get; private set; }
 
-    /// <summary>The index of the last entry that has been synced to this node's disk.</summary>
-    public long Durable { get; private set; }
+    public long DurableIndex { get; private set; }
 
     /// <summary>
-    /// The current end of the log. Capture this when a log write begins, and pass it to <see cref="Persisted"/> after the sync.
+    /// The current end of the log. Capture this when a log write begins, and pass it to <see cref="OnPersisted"/> after the sync.
     /// </summary>
-    public LogExtent Extent => new(Log.Last, _truncations);
+    public LogEndMarker LogEnd => new(Log.LastIndex, _truncationCount);
 
     /// <summary>
     /// Moves the pending outgoing messages to the given list. A leader creates its AppendEntries messages here, so that the entries
@@ -107,78 +105,77 @@ public sealed partial class RaftCore
         ArgumentNullException.ThrowIfNull(target);
         if (Role == Role.Leader)
             Replicate();
-        target.AddRange(_messages);
-        _messages.Clear();
+        target.AddRange(_outgoingMessages);
+        _outgoingMessages.Clear();
     }
 
-    /// <summary>Tells the core that the log entries up to index <c>extent.Last</c> have been synced to disk.</summary>
-    public void Persisted(LogExtent extent)
+    public void OnPersisted(LogEndMarker extent)
     {
         // Ignore the sync if the log was truncated in the meantime; a later write covers the replacement entries.
-        if (extent.Truncations != _truncations || extent.Last <= Durable)
+        if (extent.TruncationCount != _truncationCount || extent.LastIndex <= DurableIndex)
             return;
-        Durable = extent.Last;
+        DurableIndex = extent.LastIndex;
         if (Role == Role.Leader)
             AdvanceCommit();
-        else if (Leader != 0 && Matched > 0)
-            Acknowledge();
+        else if (Leader != 0 && MatchIndex > 0)
+            SendAppendAck();
     }
 
     /// <summary>
     /// Processes a message from another node. The result tells the caller what to do next, such as write entries or fetch a snapshot.
     /// </summary>
-    /// <param name="accepts">
+    /// <param name="acceptsLeader">
     /// Pass false if the sender is a leader whose log is known to conflict with this node's committed entries. This node then neither
     /// appends nor acknowledges entries.
     /// </param>
-    public Received Receive(Message message, bool accepts = true)
+    public ReceiveResult Receive(Message message, bool acceptsLeader = true)
     {
         ArgumentNullException.ThrowIfNull(message);
         if (message.Term > Term)
             BeginTerm(message.Term, vote: 0);
-        bool isCurrent = message.Term == Term;
+        bool isCurrentTerm = message.Term == Term;
         switch (message.Kind)
         {
             case MessageKind.PreVote:
                 // A pre-vote shows that the sender has stopped leading or following. If the sender was our leader, stop following it. If we
                 // are the leader, probe the sender so that it follows us again.
-                if (isCurrent && Leader == message.From)
-                    Follow(leader: 0);
-                if (isCurrent && Role == Role.Leader)
-                    Reconnect(message.From);
-                Reply(message, MessageKind.PreVoteReply, isCurrent && (Leader == 0 || IsLeaderSilent) && CanVoteFor(message));
+                if (isCurrentTerm && Leader == message.From)
+                    BecomeFollower(leader: 0);
+                if (isCurrentTerm && Role == Role.Leader)
+                    OnMessagesLost(message.From);
+                Reply(message, MessageKind.PreVoteReply, isCurrentTerm && (Leader == 0 || IsLeaderSilent) && CanVoteFor(message));
                 break;
             case MessageKind.Vote:
-                OnVote(message, isCurrent);
+                OnVote(message, isCurrentTerm);
                 break;
-            case MessageKind.PreVoteReply when isCurrent && message.IsGranted && Role == Role.PreCandidate:
-            case MessageKind.VoteReply when isCurrent && message.IsGranted && Role == Role.Candidate:
-                Count(message.From);
+            case MessageKind.PreVoteReply when isCurrentTerm && message.IsGranted && Role == Role.PreCandidate:
+            case MessageKind.VoteReply when isCurrentTerm && message.IsGranted && Role == Role.Candidate:
+                RecordVote(message.From);
                 break;
-            case MessageKind.Append or MessageKind.Snapshot when isCurrent && Role == Role.Leader:
+            case MessageKind.Append or MessageKind.Snapshot when isCurrentTerm && Role == Role.Leader:
                 // Two leaders in one term are possible only if a disk was restored from a backup. Start a new term to force an election.
                 BeginTerm(Term + 1, vote: 0);
                 break;
-            case MessageKind.Append when isCurrent:
-                return OnAppend(message, accepts);
-            case MessageKind.Snapshot when isCurrent:
-                return OnSnapshot(message, accepts);
+            case MessageKind.Append when isCurrentTerm:
+                return OnAppend(message, acceptsLeader);
+            case MessageKind.Snapshot when isCurrentTerm:
+                return OnSnapshot(message, acceptsLeader);
             case MessageKind.Append or MessageKind.Snapshot:
                 // Tell a deposed leader about the new term.
                 Reply(message, MessageKind.NewTerm, isGranted: false);
                 break;
-            case MessageKind.AppendReply when isCurrent && Role == Role.Leader:
+            case MessageKind.AppendReply when isCurrentTerm && Role == Role.Leader:
                 OnAppendReply(message);
                 break;
-            case MessageKind.AppendReply when isCurrent:
+            case MessageKind.AppendReply when isCurrentTerm:
                 // The sender still takes this node for the leader of this term. Tell it that we have stepped down.
                 Reply(message, MessageKind.NotLeading, isGranted: false);
                 break;
-            case MessageKind.Campaign when isCurrent && Role != Role.Leader:
-                Stand();
+            case MessageKind.Campaign when isCurrentTerm && Role != Role.Leader:
+                BecomeCandidate();
                 break;
-            case MessageKind.NotLeading when isCurrent && Leader == message.From:
-                Follow(leader: 0);
+            case MessageKind.NotLeading when isCurrentTerm && Leader == message.From:
+                BecomeFollower(leader: 0);
                 break;
         }
 
@@ -191,32 +188,32 @@ public sealed partial class RaftCore
     /// </summary>
     private void BeginTerm(long term, int vote)
     {
-        int former = Leader;
+        int oldLeader = Leader;
         HardState = new HardState(term, vote);
-        Matched = 0;
-        Follow(leader: 0);
-        if (former == Id)
-            TellOthers(MessageKind.NewTerm);
-        else if (former != 0)
-            _messages.Add(new Message(MessageKind.NewTerm, Id, former, Term));
+        MatchIndex = 0;
+        BecomeFollower(leader: 0);
+        if (oldLeader == Id)
+            Broadcast(MessageKind.NewTerm);
+        else if (oldLeader != 0)
+            _outgoingMessages.Add(new Message(MessageKind.NewTerm, Id, oldLeader, Term));
     }
 
-    private void Follow(int leader)
+    private void BecomeFollower(int leader)
     {
         Role = Role.Follower;
         Leader = leader;
         IsLeaderSilent = false;
-        Votes = NodeSet.Empty;
-        Successor = 0;
+        GrantedVotes = NodeSet.Empty;
+        Transferee = 0;
         _progress = [];
     }
 
-    private void TellOthers(MessageKind kind)
+    private void Broadcast(MessageKind kind)
     {
         foreach (int node in Membership.All.Without(Id))
-            _messages.Add(new Message(kind, Id, node, Term));
+            _outgoingMessages.Add(new Message(kind, Id, node, Term));
     }
 
-    private void Reply(Message to, MessageKind kind, bool isGranted) =>
-        _messages.Add(new Message(kind, Id, to.From, Term) { IsGranted = isGranted });
+    private void Reply(Message request, MessageKind kind, bool isGranted) =>
+        _outgoingMessages.Add(new Message(kind, Id, request.From, Term) { IsGranted = isGranted });
 }

@@ -7,39 +7,40 @@ namespace Regatta.Raft.Loop;
 public sealed partial class ConsensusLoop
 {
     /// <summary>The paused groups, each with the commit index that its leader sent last.</summary>
-    private readonly Dictionary<LoopGroup, long> _paused = [];
+    private readonly Dictionary<LoopGroup, long> _leaderCommitByPausedGroup = [];
 
     /// <summary>Pauses the group if it has no room for an AppendEntries. Returns whether the group is paused.</summary>
-    private bool TryPause(LoopGroup group, Message append, byte[][] records)
+    private bool PauseIfDiskFull(LoopGroup group, Message append, byte[][] records)
     {
         IReplica replica = group.Replica;
-        bool isPaused = _paused.ContainsKey(group)
-            || (replica.RefusesData(isBehind: append.Commit > group.Core.Log.Last) && Array.Exists(records, replica.IsData));
+        bool isPaused = _leaderCommitByPausedGroup.ContainsKey(group)
+            || (replica.RefusesWritesOnFullDisk(isBehind: append.Commit > group.Core.Log.LastIndex)
+                && Array.Exists(records, replica.IsWriteRecord));
         if (isPaused)
-            _paused[group] = append.Commit;
+            _leaderCommitByPausedGroup[group] = append.Commit;
         return isPaused;
     }
 
     /// <summary>Resumes the groups that take entries again. The others ask for a snapshot, which may fit if the table has shrunk.</summary>
-    private void CheckPaused(bool asksForSnapshots)
+    private void ResumePausedGroups(bool requestSnapshots)
     {
-        foreach ((LoopGroup group, long commit) in _paused)
+        foreach ((LoopGroup group, long commit) in _leaderCommitByPausedGroup)
         {
             RaftCore core = group.Core;
             if (!IsRunning(group) || core.Role == Role.Leader)
             {
-                _paused.Remove(group);
+                _leaderCommitByPausedGroup.Remove(group);
             }
-            else if (!group.Replica.RefusesData(isBehind: commit > core.Log.Last))
+            else if (!group.Replica.RefusesWritesOnFullDisk(isBehind: commit > core.Log.LastIndex))
             {
-                _paused.Remove(group);
+                _leaderCommitByPausedGroup.Remove(group);
                 // The leader then sends all unacknowledged entries again, as after a restart.
                 foreach (Peer peer in _peers)
-                    peer.AddStart(group.Id);
+                    peer.AddStartNotice(group.Id);
             }
-            else if (asksForSnapshots && core.Leader != 0)
+            else if (requestSnapshots && core.Leader != 0)
             {
-                group.Replica.NeedSnapshot(core.Leader, core.Log.Last + 1);
+                group.Replica.RequestSnapshot(core.Leader, core.Log.LastIndex + 1);
             }
         }
     }

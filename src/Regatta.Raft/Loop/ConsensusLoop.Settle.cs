@@ -7,17 +7,17 @@ namespace Regatta.Raft.Loop;
 // The last phase of each loop iteration: queues log writes, sends the groups' messages, reports commits, and answers waiting callers.
 public sealed partial class ConsensusLoop
 {
-    private void Settle()
+    private void ProcessReady()
     {
-        (_active, _settling) = (_settling, _active);
-        foreach (LoopGroup group in _settling)
+        (_groupsWithOutput, _groupsBeingProcessed) = (_groupsBeingProcessed, _groupsWithOutput);
+        foreach (LoopGroup group in _groupsBeingProcessed)
         {
-            group.IsActive = false;
+            group.HasPendingOutput = false;
             if (IsRunning(group))
-                Settle(group);
+                ProcessReady(group);
         }
 
-        _settling.Clear();
+        _groupsBeingProcessed.Clear();
         long now = _time.GetTimestamp();
         foreach (Peer peer in _peers)
         {
@@ -25,43 +25,43 @@ public sealed partial class ConsensusLoop
             peer.PublishContact();
         }
 
-        Confirm();
+        CompleteLeadershipChecks();
     }
 
-    private void Settle(LoopGroup group)
+    private void ProcessReady(LoopGroup group)
     {
         RaftCore core = group.Core;
-        _timed.Add(group);
+        _groupsWithPendingTimeouts.Add(group);
         WriteHardState(group);
         // Record the new commit index in the event trace now, without waiting for our own disk sync. Another node can see the effect of the
         // commit before that sync finishes.
-        if (core.Commit > group.Committed)
-            _trace?.Committed(group.Id, core.Commit);
-        if (!group.IsHeld)
+        if (core.CommitIndex > group.CommitReportedToReplica)
+            _trace?.RecordCommitted(group.Id, core.CommitIndex);
+        if (!group.IsHardStateUnsynced)
         {
-            if (core.Role == Role.Leader && group.LedTerm != core.Term)
-                BeginToLead(group);
-            TakeTurn(group);
-            core.TakeMessages(_messages);
-            foreach (Message message in _messages)
+            if (core.Role == Role.Leader && group.LastElectedTerm != core.Term)
+                OnElected(group);
+            ProposeQueued(group);
+            core.TakeMessages(_outgoingMessages);
+            foreach (Message message in _outgoingMessages)
                 Send(group, message);
-            _messages.Clear();
+            _outgoingMessages.Clear();
         }
         else if (core.Role != Role.Leader)
         {
-            TakeTurn(group);
+            ProposeQueued(group);
         }
 
-        if (core.Extent != group.Extent)
-            MarkWriting(group);
-        long commit = Math.Min(core.Commit, core.Durable);
-        if (commit > group.Committed)
+        if (core.LogEnd != group.WrittenLogEnd)
+            MarkUnsynced(group);
+        long commit = Math.Min(core.CommitIndex, core.DurableIndex);
+        if (commit > group.CommitReportedToReplica)
         {
-            group.Committed = commit;
+            group.CommitReportedToReplica = commit;
             group.Replica.Commit(commit);
         }
 
-        Show(group);
+        PublishView(group);
     }
 
     /// <summary>
@@ -70,89 +70,91 @@ public sealed partial class ConsensusLoop
     /// </summary>
     private void WriteHardState(LoopGroup group)
     {
-        if (group.Core.HardState == group.Written)
+        if (group.Core.HardState == group.WrittenHardState)
             return;
-        group.Written = group.Core.HardState;
-        group.IsHeld = true;
-        group.Replica.Write(group.Written);
-        MarkWriting(group);
+        group.WrittenHardState = group.Core.HardState;
+        group.IsHardStateUnsynced = true;
+        group.Replica.Write(group.WrittenHardState);
+        MarkUnsynced(group);
     }
 
-    private void BeginToLead(LoopGroup group)
+    private void OnElected(LoopGroup group)
     {
-        group.LedTerm = group.Core.Term;
+        group.LastElectedTerm = group.Core.Term;
         group.QuorumLostAt = 0;
-        _trace?.Won(group.Id, group.Core.Term);
+        _trace?.RecordElected(group.Id, group.Core.Term);
         if (group.Core.Propose() != 0)
-            group.Replica.WriteEmpty(group.Core.Term);
+            group.Replica.WriteEmptyEntry(group.Core.Term);
     }
 
-    private static void TakeTurn(LoopGroup group)
+    private static void ProposeQueued(LoopGroup group)
     {
-        if (!group.WantsTurn)
+        if (!group.HasQueuedProposals)
             return;
-        group.WantsTurn = false;
-        group.Replica.TakeTurn(group.Core);
+        group.HasQueuedProposals = false;
+        group.Replica.ProposeQueued(group.Core);
     }
 
-    /// <summary>Registers the group as having log writes that wait for the next sync.</summary>
-    private void MarkWriting(LoopGroup group)
+    private void MarkUnsynced(LoopGroup group)
     {
-        group.Extent = group.Core.Extent;
-        if (group.IsWriting)
+        group.WrittenLogEnd = group.Core.LogEnd;
+        if (group.HasUnsyncedWrites)
             return;
-        group.IsWriting = true;
-        _writing.Add(group);
+        group.HasUnsyncedWrites = true;
+        _unsyncedGroups.Add(group);
     }
 
-    private static void Show(LoopGroup group)
+    private static void PublishView(LoopGroup group)
     {
         RaftCore core = group.Core;
-        GroupView before = group.View;
-        bool isReady = core.Role == Role.Leader && group.Committed >= core.Log.Start && core.Log.TermAt(group.Committed) == core.Term;
-        NodeSet following = NodeSet.Empty;
+        LeadershipView oldView = group.View;
+        bool isReady = core.Role == Role.Leader && group.CommitReportedToReplica >= core.Log.SnapshotIndex
+            && core.Log.TermAt(group.CommitReportedToReplica) == core.Term;
+        NodeSet followers = NodeSet.Empty;
         foreach (ref readonly Progress progress in core.Progress)
         {
             if (progress.IsFollowing)
-                following = following.With(progress.Node);
+                followers = followers.With(progress.Node);
         }
 
         // Report no leader while the leader is silent, or while this node is elected but not ready to serve.
         int leader = core.IsLeaderSilent || (core.Role == Role.Leader && !isReady) ? 0 : core.Leader;
-        if (before.Term == core.Term && before.Leader == leader && before.IsReady == isReady && before.Following == following
-            && before.Voters == core.Membership.Voters)
+        if (oldView.Term == core.Term && oldView.Leader == leader && oldView.IsReadyLeader == isReady && oldView.Followers == followers
+            && oldView.Voters == core.Membership.Voters)
             return;
-        GroupView view = new(core.Term, leader, isReady, core.Membership.Voters, following);
-        group.Show(view);
+        LeadershipView view = new(core.Term, leader, isReady, core.Membership.Voters, followers);
+        group.PublishView(view);
         if (!isReady)
-            FailConfirmations(group);
-        if (before.Term != view.Term || before.Leader != view.Leader || before.IsReady != view.IsReady)
+            FailLeadershipChecks(group);
+        if (oldView.Term != view.Term || oldView.Leader != view.Leader || oldView.IsReadyLeader != view.IsReadyLeader)
             group.Replica.OnChanged(view);
     }
 
     private void Send(LoopGroup group, Message message)
     {
-        if (PeerOf(message.To) is not { } peer || (message.Kind == MessageKind.AppendReply && _paused.ContainsKey(group)))
+        if (FindPeer(message.To) is not { } peer
+            || (message.Kind == MessageKind.AppendReply && _leaderCommitByPausedGroup.ContainsKey(group)))
             return;
         if (message is { Kind: MessageKind.AppendReply, IsGranted: true })
         {
-            if (!group.OwesReply && group.Acknowledged == (message.Term, message.Index))
+            if (!group.IsReplyDue && group.LastAckSent == (message.Term, message.Index))
                 return;
-            (group.OwesReply, group.Acknowledged) = (false, (message.Term, message.Index));
-            _trace?.Matched(group.Id, message.Term, message.Index);
+            (group.IsReplyDue, group.LastAckSent) = (false, (message.Term, message.Index));
+            _trace?.RecordAckSent(group.Id, message.Term, message.Index);
             // Remember how far we have acknowledged the log, capped at the last index received from this term's leader. The leader counts
             // our acknowledgement towards a commit only for entries that it has sent us.
             group.Replica.OnAcknowledged(
-                message.Term, Math.Min(message.Index, group.Received.Term == message.Term ? group.Received.Index : 0));
+                message.Term,
+                Math.Min(message.Index, group.LastReceivedFromLeader.Term == message.Term ? group.LastReceivedFromLeader.Index : 0));
         }
 
-        bool isReplicating = message.Kind == MessageKind.Append && StateOf(group.Core, message.To) == ProgressState.Replicate;
+        bool isReplicating = message.Kind == MessageKind.Append && GetProgressState(group.Core, message.To) == ProgressState.Replicate;
         if (message.Entries.IsEmpty)
         {
             // While entries are being pipelined, an empty AppendEntries only updates the commit index and needs no reply.
             peer.Add(group.Id, message, [], needsReply: !isReplicating);
         }
-        else if (!peer.Starves(group, _options.MaxBytesUnderWay))
+        else if (!peer.ThrottleIfFull(group, _options.MaxBytesInFlight))
         {
             SendEntries(group, peer, message);
         }
@@ -164,7 +166,7 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    private static ProgressState? StateOf(RaftCore core, int node)
+    private static ProgressState? GetProgressState(RaftCore core, int node)
     {
         foreach (ref readonly Progress progress in core.Progress)
         {
@@ -175,70 +177,68 @@ public sealed partial class ConsensusLoop
         return null;
     }
 
-    /// <summary>Sends an AppendEntries message, split into several if it does not fit into one frame.</summary>
     private void SendEntries(LoopGroup group, Peer peer, Message message)
     {
-        int sent = 0;
-        while (sent < message.Entries.Length)
+        int sentCount = 0;
+        while (sentCount < message.Entries.Length)
         {
-            if (sent > 0 && peer.Starves(group, _options.MaxBytesUnderWay))
+            if (sentCount > 0 && peer.ThrottleIfFull(group, _options.MaxBytesInFlight))
                 return;
-            if (peer.FrameBytes + ReadContents(group, message, sent) > MaxFrameBytes)
+            if (peer.OutgoingFrameBytes + ReadEntries(group, message, sentCount) > MaxFrameBytes)
                 peer.Flush(_time.GetTimestamp());
-            Message part = sent == 0 && _contents.Count == message.Entries.Length
+            Message part = sentCount == 0 && _entryBuffer.Count == message.Entries.Length
                 ? message
                 : message with
                 {
-                    Index = message.Index + sent,
-                    LogTerm = sent == 0 ? message.LogTerm : message.Entries[sent - 1].Term,
-                    Entries = message.Entries.Slice(sent, _contents.Count),
+                    Index = message.Index + sentCount,
+                    LogTerm = sentCount == 0 ? message.LogTerm : message.Entries[sentCount - 1].Term,
+                    Entries = message.Entries.Slice(sentCount, _entryBuffer.Count),
                 };
-            peer.Add(group.Id, part, CollectionsMarshal.AsSpan(_contents));
-            sent += _contents.Count;
+            peer.Add(group.Id, part, CollectionsMarshal.AsSpan(_entryBuffer));
+            sentCount += _entryBuffer.Count;
         }
     }
 
     /// <summary>Reads as many of the message's entries as fit into a frame, and at least one.</summary>
     /// <returns>The total size of the entries read, in bytes.</returns>
-    private long ReadContents(LoopGroup group, Message message, int from)
+    private long ReadEntries(LoopGroup group, Message message, int from)
     {
-        _contents.Clear();
+        _entryBuffer.Clear();
         long bytes = 0;
         for (int i = from; i < message.Entries.Length; i++)
         {
             ReadOnlyMemory<byte> content = group.Replica.Read(message.Index + 1 + i);
-            if (_contents.Count > 0 && bytes + content.Length > MaxFrameBytes)
+            if (_entryBuffer.Count > 0 && bytes + content.Length > MaxFrameBytes)
                 break;
-            _contents.Add(content);
+            _entryBuffer.Add(content);
             bytes += content.Length;
         }
 
         return bytes;
     }
 
-    /// <summary>Completes the pending leadership checks (ReadIndex) that a quorum has now confirmed.</summary>
-    private void Confirm()
+    private void CompleteLeadershipChecks()
     {
-        for (int i = _confirming.Count - 1; i >= 0; i--)
+        for (int i = _groupsConfirmingLeadership.Count - 1; i >= 0; i--)
         {
-            LoopGroup group = _confirming[i];
-            long contact = ContactOf(group.View);
-            group.Confirmations.RemoveAll(waiter =>
+            LoopGroup group = _groupsConfirmingLeadership[i];
+            long contact = GetQuorumContactAt(group.View);
+            group.PendingLeadershipChecks.RemoveAll(waiter =>
             {
-                if (contact <= waiter.Since)
+                if (contact <= waiter.RequestedAt)
                     return false;
-                waiter.Confirmed.SetResult(true);
+                waiter.Completion.SetResult(true);
                 return true;
             });
-            if (group.Confirmations.Count == 0)
-                _confirming.RemoveAt(i);
+            if (group.PendingLeadershipChecks.Count == 0)
+                _groupsConfirmingLeadership.RemoveAt(i);
         }
     }
 
-    private static void FailConfirmations(LoopGroup group)
+    private static void FailLeadershipChecks(LoopGroup group)
     {
-        foreach ((TaskCompletionSource<bool> confirmed, _) in group.Confirmations)
-            confirmed.SetResult(false);
-        group.Confirmations.Clear();
+        foreach ((TaskCompletionSource<bool> completion, _) in group.PendingLeadershipChecks)
+            completion.SetResult(false);
+        group.PendingLeadershipChecks.Clear();
     }
 }

@@ -6,57 +6,56 @@ namespace Regatta.Raft.Loop;
 // Timers: heartbeats between nodes, election timeouts, and the check that a leader still has a quorum.
 public sealed partial class ConsensusLoop
 {
-    /// <summary>How many times per heartbeat interval the loop checks its timers while a timeout is pending.</summary>
-    private const int Resolution = 4;
+    private const int TicksPerHeartbeat = 4;
 
     /// <summary>The longest time between two ticks. It matters only on a node without peers, which sends no heartbeats.</summary>
-    private static readonly TimeSpan LongestSleep = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan MaxTickInterval = TimeSpan.FromSeconds(10);
 
-    private static readonly Random Draw = Random.Shared;
+    private static readonly Random Jitter = Random.Shared;
 
     /// <summary>
     /// The groups whose timeouts must be checked on each tick. A group leaves the set once it is stable: this node follows a live leader,
     /// or leads with a quorum. The group is added back when it processes an event, or when any peer's <see cref="Peer.Liveness"/> changes.
     /// </summary>
-    private readonly HashSet<LoopGroup> _timed = [];
+    private readonly HashSet<LoopGroup> _groupsWithPendingTimeouts = [];
 
     private void Tick(long now)
     {
         foreach (Peer peer in _peers)
         {
-            peer.Asks |= now > After(peer.AskedAt, _options.HeartbeatInterval);
-            foreach (LoopGroup group in peer.TakeStarved(_options.MaxBytesUnderWay))
-                Reconnect(group, peer);
-            (bool, bool) liveness = (IsHeard(peer, now), IsRecent(peer.Contact, now));
+            peer.ShouldRequestAck |= now > AddTime(peer.AckRequestedAt, _options.HeartbeatInterval);
+            foreach (LoopGroup group in peer.TakeResumableGroups(_options.MaxBytesInFlight))
+                OnMessagesLost(group, peer);
+            (bool, bool) liveness = (IsAlive(peer, now), IsWithinElectionTimeout(peer.LastAckedFrameSentAt, now));
             if (liveness != peer.Liveness)
-                _timed.UnionWith(_groups.Values);
+                _groupsWithPendingTimeouts.UnionWith(_groups.Values);
             peer.Liveness = liveness;
         }
 
-        bool isOffering = now >= _nextOffer;
-        if (isOffering)
-            _nextOffer = After(now, _options.ElectionTimeout);
-        CheckPaused(isOffering);
-        _timed.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, isOffering, now));
+        bool offerSnapshots = now >= _nextSnapshotOfferAt;
+        if (offerSnapshots)
+            _nextSnapshotOfferAt = AddTime(now, _options.ElectionTimeout);
+        ResumePausedGroups(offerSnapshots);
+        _groupsWithPendingTimeouts.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, offerSnapshots, now));
     }
 
     /// <summary>
     /// Sends this node's heartbeats up to half an interval early. Called when the node is already awake to answer a peer's heartbeat. This
     /// aligns the heartbeats of all nodes, so that each node wakes only once per interval.
     /// </summary>
-    private void JoinHeartbeat(long now)
+    private void AlignHeartbeats(long now)
     {
         foreach (Peer peer in _peers)
-            peer.Asks |= now > After(peer.AskedAt, _options.HeartbeatInterval / 2);
+            peer.ShouldRequestAck |= now > AddTime(peer.AckRequestedAt, _options.HeartbeatInterval / 2);
     }
 
     /// <returns>True if the group's timeouts must be checked again on the next tick.</returns>
-    private bool CheckTimeouts(LoopGroup group, bool isOffering, long now)
+    private bool CheckTimeouts(LoopGroup group, bool offerSnapshots, long now)
     {
-        if (isOffering && group.Core.OfferSnapshots())
-            Activate(group);
+        if (offerSnapshots && group.Core.OfferSnapshots())
+            MarkHasOutput(group);
         if (group.Core.Role != Role.Leader)
-            return !CheckLeader(group, now);
+            return !CheckLeaderLiveness(group, now);
         CheckQuorum(group, now);
         foreach (ref readonly Progress progress in group.Core.Progress)
         {
@@ -71,27 +70,27 @@ public sealed partial class ConsensusLoop
     /// Returns the time of the next tick: soon if a group has a timeout pending, otherwise when the next heartbeat is due or a silent peer
     /// times out.
     /// </summary>
-    private long NextTick(long now)
+    private long GetNextTickAt(long now)
     {
-        bool isBusy = _timed.Count > 0 || Array.Exists(_peers, static peer => peer.HasStarved);
-        long next = After(now, isBusy ? _options.HeartbeatInterval / Resolution : LongestSleep);
+        bool isBusy = _groupsWithPendingTimeouts.Count > 0 || Array.Exists(_peers, static peer => peer.HasThrottledGroups);
+        long next = AddTime(now, isBusy ? _options.HeartbeatInterval / TicksPerHeartbeat : MaxTickInterval);
         foreach (Peer peer in _peers)
         {
-            next = Math.Min(next, After(peer.AskedAt, _options.HeartbeatInterval) + 1);
-            if (peer.Liveness.IsHeard)
-                next = Math.Min(next, After(peer.HeardAt, PatienceWith(peer)));
+            next = Math.Min(next, AddTime(peer.AckRequestedAt, _options.HeartbeatInterval) + 1);
+            if (peer.Liveness.IsAlive)
+                next = Math.Min(next, AddTime(peer.LastReceivedAt, GetLeaderTimeout(peer)));
         }
 
         return next;
     }
 
-    private bool IsHeard(Peer peer, long now) => peer.HeardAt > After(now, -PatienceWith(peer));
+    private bool IsAlive(Peer peer, long now) => peer.LastReceivedAt > AddTime(now, -GetLeaderTimeout(peer));
 
-    private bool IsRecent(long contact, long now) => contact > After(now, -_options.ElectionTimeout);
+    private bool IsWithinElectionTimeout(long contact, long now) => contact > AddTime(now, -_options.ElectionTimeout);
 
     private void CheckQuorum(LoopGroup group, long now)
     {
-        if (IsRecent(ContactOf(group.View), now))
+        if (IsWithinElectionTimeout(GetQuorumContactAt(group.View), now))
         {
             group.QuorumLostAt = 0;
         }
@@ -99,70 +98,70 @@ public sealed partial class ConsensusLoop
         {
             group.QuorumLostAt = now;
         }
-        else if (now >= After(group.QuorumLostAt, _options.ElectionTimeout))
+        else if (now >= AddTime(group.QuorumLostAt, _options.ElectionTimeout))
         {
             group.QuorumLostAt = 0;
             group.Core.StepDown();
-            Activate(group);
+            MarkHasOutput(group);
         }
     }
 
     /// <summary>Checks that the group's leader is alive. If it is not, schedules an election, or starts one that is due.</summary>
     /// <returns>True if this node follows a live leader.</returns>
-    private bool CheckLeader(LoopGroup group, long now)
+    private bool CheckLeaderLiveness(LoopGroup group, long now)
     {
         RaftCore core = group.Core;
-        bool isHeard = PeerOf(core.Leader) is { Liveness.IsHeard: true };
-        if (isHeard && !core.IsLeaderSilent)
+        bool isLeaderAlive = FindPeer(core.Leader) is { Liveness.IsAlive: true };
+        if (isLeaderAlive && !core.IsLeaderSilent)
         {
             group.CampaignAt = 0;
             return true;
         }
 
-        if (core.Leader != 0 && !isHeard && !core.IsLeaderSilent)
+        if (core.Leader != 0 && !isLeaderAlive && !core.IsLeaderSilent)
         {
-            core.MissLeader();
-            Activate(group);
+            core.OnLeaderTimeout();
+            MarkHasOutput(group);
         }
 
         if (group.CampaignAt == 0)
         {
             // Schedule an election. The leader's node can be reachable and yet no longer lead this group, for example after a restart. If
             // it is reachable, give it a full election timeout to show that it still leads.
-            group.CampaignAt = After(now, isHeard ? _options.ElectionTimeout : Delay(group));
+            group.CampaignAt = AddTime(now, isLeaderAlive ? _options.ElectionTimeout : GetCampaignDelay(group));
         }
         else if (now >= group.CampaignAt)
         {
-            AwaitElection(group, now);
-            if (group.Replica.DefersElection)
+            ResetElectionTimer(group, now);
+            if (group.Replica.ShouldDeferElection)
                 return false;
             core.Campaign();
-            Activate(group);
+            MarkHasOutput(group);
         }
 
         return false;
     }
 
-    private void AwaitElection(LoopGroup group, long now) =>
-        group.CampaignAt = After(now, Between(_options.ElectionTimeout, _options.MaxElectionTimeout));
+    private void ResetElectionTimer(LoopGroup group, long now) =>
+        group.CampaignAt = AddTime(now, RandomBetween(_options.ElectionTimeout, _options.MaxElectionTimeout));
 
     /// <summary>
     /// How long a follower tolerates silence from its leader. Shorter if the connection is down, because the leader has then probably
     /// exited.
     /// </summary>
-    private TimeSpan PatienceWith(Peer leader) => leader.IsConnected ? _options.ElectionTimeout : _options.ElectionTimeout / 4;
+    private TimeSpan GetLeaderTimeout(Peer leader) => leader.IsConnected ? _options.ElectionTimeout : _options.ElectionTimeout / 4;
 
     /// <summary>
     /// How long to wait between giving up on a leader and starting an election. The delay is short, because the election timeout has
     /// already passed.
     /// </summary>
-    private TimeSpan Delay(LoopGroup group)
+    private TimeSpan GetCampaignDelay(LoopGroup group)
     {
-        TimeSpan longest = _options.MaxElectionTimeout - _options.ElectionTimeout;
-        return group.Replica.IsPreferredLeader ? longest / 10 : Between(longest / 5, longest);
+        TimeSpan maxDelay = _options.MaxElectionTimeout - _options.ElectionTimeout;
+        return group.Replica.IsPreferredLeader ? maxDelay / 10 : RandomBetween(maxDelay / 5, maxDelay);
     }
 
-    private static TimeSpan Between(TimeSpan least, TimeSpan most) => least + ((most - least) * Draw.NextDouble());
+    private static TimeSpan RandomBetween(TimeSpan min, TimeSpan max) => min + ((max - min) * Jitter.NextDouble());
 
-    private long After(long now, TimeSpan time) => now + (long)(time.TotalSeconds * _time.TimestampFrequency);
+    private long AddTime(long timestamp, TimeSpan duration) => timestamp + (long)(duration.TotalSeconds * _time.TimestampFrequency);
 }

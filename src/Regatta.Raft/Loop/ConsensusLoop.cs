@@ -10,7 +10,7 @@ namespace Regatta.Raft.Loop;
 /// <remarks>
 /// <para>
 /// A single thread runs the loop. It calls <see cref="Step"/>, writes and syncs the queued log records, and then calls
-/// <see cref="Synced"/>. All other public members are thread-safe.
+/// <see cref="OnSynced"/>. All other public members are thread-safe.
 /// </para>
 /// <para>
 /// Linearizable reads (ReadIndex) and the leader's quorum check rely on frame acknowledgements alone. A peer acknowledges a frame only
@@ -23,60 +23,57 @@ public sealed partial class ConsensusLoop
     internal const int MaxFrameBytes = 1 << 20;
 
     private readonly Lock _gate = new();
-    private readonly int _node;
+    private readonly int _nodeId;
     private readonly ConsensusLoopOptions _options;
     private readonly TimeProvider _time;
-    private readonly Action _wake;
+    private readonly Action _wakeLoopThread;
     private readonly IConsensusTrace? _trace;
-    private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Dictionary<long, LoopGroup> _groups = [];
-    private readonly List<Message> _messages = [];
-    private readonly List<ReadOnlyMemory<byte>> _contents = [];
-    private readonly List<LoopGroup> _confirming = [];
+    private readonly List<Message> _outgoingMessages = [];
+    private readonly List<ReadOnlyMemory<byte>> _entryBuffer = [];
+    private readonly List<LoopGroup> _groupsConfirmingLeadership = [];
 
     /// <summary>The other nodes. Only the loop's thread sets this field, and it replaces the array instead of modifying it.</summary>
     private volatile Peer[] _peers;
 
-    private List<Input> _inputs = [];
-    private List<Input> _taken = [];
-    private List<LoopGroup> _active = [];
-    private List<LoopGroup> _settling = [];
-    private List<LoopGroup> _writing = [];
-    private List<LoopGroup> _written = [];
-    private long _nextTick;
+    private List<LoopEvent> _queuedInputs = [];
+    private List<LoopEvent> _inputsBeingProcessed = [];
+    private List<LoopGroup> _groupsWithOutput = [];
+    private List<LoopGroup> _groupsBeingProcessed = [];
+    private List<LoopGroup> _unsyncedGroups = [];
+    private List<LoopGroup> _syncedGroups = [];
+    private long _nextTickAt;
 
-    /// <summary>The timestamp at which followers that need a snapshot are next reminded to fetch one.</summary>
-    private long _nextOffer;
+    private long _nextSnapshotOfferAt;
 
     /// <param name="wake">Called when there is work for <see cref="Step"/>.</param>
     public ConsensusLoop(int node, IEnumerable<IPeerSender> peers, ConsensusLoopOptions options, TimeProvider time, Action wake,
         IConsensusTrace? trace = null)
     {
         ArgumentNullException.ThrowIfNull(peers);
-        _node = node;
-        (_options, _time, _wake, _trace) = (options, time, wake, trace);
+        _nodeId = node;
+        (_options, _time, _wakeLoopThread, _trace) = (options, time, wake, trace);
         _peers = [.. peers.Select(static peer => new Peer(peer))];
     }
 
     /// <summary>The time until <see cref="Step"/> must run to serve timers, even if no input arrives.</summary>
-    public TimeSpan UntilTick =>
-        _time.GetElapsedTime(_time.GetTimestamp(), _nextTick) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
+    public TimeSpan TimeUntilTick =>
+        _time.GetElapsedTime(_time.GetTimestamp(), _nextTickAt) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
 
-    public CoreOptions CoreOptions => _options.Core;
+    public FlowControlOptions CoreOptions => _options.Core;
 
-    /// <summary>Starts a group on this node.</summary>
     public LoopGroup Add(long id, RaftCore core, IReplica replica)
     {
         LoopGroup group = new(this, id, core, replica);
-        Add(new Input(null, default, group, () => Begin(group)));
+        Enqueue(new LoopEvent(null, default, group, () => StartGroup(group)));
         return group;
     }
 
-    /// <summary>Replaces the set of nodes that the loop exchanges messages with.</summary>
     public void SetPeers(IEnumerable<IPeerSender> peers)
     {
-        IPeerSender[] next = [.. peers];
-        Add(new Input(null, null, null, () => ReplacePeers(next)));
+        IPeerSender[] senders = [.. peers];
+        Enqueue(new LoopEvent(null, null, null, () => ReplacePeers(senders)));
     }
 
     /// <summary>Queues a frame (a batch of Raft messages) received from another node. Frames must be passed in arrival order.</summary>
@@ -88,9 +85,9 @@ public sealed partial class ConsensusLoop
     {
         // Drop frames from an unknown node: either we have not learned of it yet, or it was removed. This is safe because senders detect
         // lost frames.
-        if (PeerOf(from) is not { } peer)
+        if (FindPeer(from) is not { } peer)
             return;
-        Add(new Input(peer, Frame.Read(from, _node, frame, _options.ToRecord), null, null));
+        Enqueue(new LoopEvent(peer, Frame.Read(from, _nodeId, frame, _options.ToLogRecord), null, null));
     }
 
     /// <summary>
@@ -99,43 +96,43 @@ public sealed partial class ConsensusLoop
     public void Step()
     {
         lock (_gate)
-            (_inputs, _taken) = (_taken, _inputs);
+            (_queuedInputs, _inputsBeingProcessed) = (_inputsBeingProcessed, _queuedInputs);
         long now = _time.GetTimestamp();
-        foreach (ref readonly Input input in CollectionsMarshal.AsSpan(_taken))
+        foreach (ref readonly LoopEvent input in CollectionsMarshal.AsSpan(_inputsBeingProcessed))
             Process(input, now);
-        _taken.Clear();
-        bool isDue = now >= _nextTick;
+        _inputsBeingProcessed.Clear();
+        bool isDue = now >= _nextTickAt;
         if (isDue)
             Tick(now);
-        Settle();
+        ProcessReady();
         // Schedule the next timer tick. A tick that has not run yet may only move earlier, or a steady stream of input could postpone it
         // forever.
-        _nextTick = isDue ? NextTick(now) : Math.Min(_nextTick, NextTick(now));
+        _nextTickAt = isDue ? GetNextTickAt(now) : Math.Min(_nextTickAt, GetNextTickAt(now));
     }
 
     /// <summary>Tells the loop that all log writes queued before the last sync began are now on disk.</summary>
-    public void Synced()
+    public void OnSynced()
     {
-        (_writing, _written) = (_written, _writing);
-        foreach (LoopGroup group in _written)
+        (_unsyncedGroups, _syncedGroups) = (_syncedGroups, _unsyncedGroups);
+        foreach (LoopGroup group in _syncedGroups)
         {
-            (group.IsWriting, group.IsHeld) = (false, false);
-            group.Core.Persisted(group.Extent);
-            Activate(group);
+            (group.HasUnsyncedWrites, group.IsHardStateUnsynced) = (false, false);
+            group.Core.OnPersisted(group.WrittenLogEnd);
+            MarkHasOutput(group);
         }
 
-        _written.Clear();
-        Settle();
+        _syncedGroups.Clear();
+        ProcessReady();
     }
 
     /// <summary>
     /// Marks the loop as permanently stopped. Callers that are still waiting for the loop to run a queued action stop waiting.
     /// </summary>
-    public void End() => _ended.TrySetResult();
+    public void MarkStopped() => _stopped.TrySetResult();
 
-    internal void RequestTurn(LoopGroup group) => Add(new Input(null, null, group, null));
+    internal void SchedulePropose(LoopGroup group) => Enqueue(new LoopEvent(null, null, group, null));
 
-    internal void Post(LoopGroup group, Action action) => Add(new Input(null, null, group, action));
+    internal void Post(LoopGroup group, Action action) => Enqueue(new LoopEvent(null, null, group, action));
 
     internal Task RunAsync(LoopGroup group, Action action)
     {
@@ -152,7 +149,7 @@ public sealed partial class ConsensusLoop
                 done.SetException(e);
             }
         });
-        return Task.WhenAny(done.Task, _ended.Task).Unwrap();
+        return Task.WhenAny(done.Task, _stopped.Task).Unwrap();
     }
 
     internal Task RemoveAsync(LoopGroup group) => RunAsync(group, () =>
@@ -162,62 +159,63 @@ public sealed partial class ConsensusLoop
             // Step down before removing the group. Otherwise the followers would never notice that their leader is gone: heartbeats are
             // sent per node, not per group, so they would keep arriving.
             group.Core.StepDown();
-            Settle(group);
+            ProcessReady(group);
             _groups.Remove(group.Id);
         }
 
-        FailConfirmations(group);
+        FailLeadershipChecks(group);
     });
 
-    internal Task<bool> ConfirmAsync(LoopGroup group)
+    internal Task<bool> ConfirmLeadershipAsync(LoopGroup group)
     {
-        TaskCompletionSource<bool> confirmed = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        TaskCompletionSource<bool> completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
         Post(group, () =>
         {
-            if (!group.View.IsReady || !IsRunning(group))
+            if (!group.View.IsReadyLeader || !IsRunning(group))
             {
-                confirmed.SetResult(false);
+                completion.SetResult(false);
                 return;
             }
 
-            if (group.Confirmations.Count == 0)
-                _confirming.Add(group);
-            group.Confirmations.Add((confirmed, _time.GetTimestamp()));
+            if (group.PendingLeadershipChecks.Count == 0)
+                _groupsConfirmingLeadership.Add(group);
+            group.PendingLeadershipChecks.Add((completion, _time.GetTimestamp()));
             foreach (Peer peer in _peers)
-                peer.Asks = true;
+                peer.ShouldRequestAck = true;
         });
-        return confirmed.Task;
+        return completion.Task;
     }
 
     /// <summary>Returns the latest time at which a majority is known to have followed this leader.</summary>
     /// <returns>A timestamp, or 0 if no majority has answered.</returns>
-    internal long ContactOf(GroupView view)
+    internal long GetQuorumContactAt(LeadershipView view)
     {
         Span<long> contacts = stackalloc long[NodeSet.MaxNodeId];
         int count = 0;
         foreach (int voter in view.Voters)
             contacts[count++] =
-                voter == _node ? long.MaxValue : view.Following.Contains(voter) && PeerOf(voter) is { } peer ? peer.Contact : 0;
+                voter == _nodeId ? long.MaxValue
+                : view.Followers.Contains(voter) && FindPeer(voter) is { } peer ? peer.LastAckedFrameSentAt : 0;
         contacts = contacts[..count];
         contacts.Sort();
         long contact = count == 0 ? 0 : contacts[(count - 1) / 2];
         return contact == long.MaxValue ? _time.GetTimestamp() : contact;
     }
 
-    private void Add(in Input input)
+    private void Enqueue(in LoopEvent input)
     {
         bool isFirst;
         lock (_gate)
         {
-            isFirst = _inputs.Count == 0;
-            _inputs.Add(input);
+            isFirst = _queuedInputs.Count == 0;
+            _queuedInputs.Add(input);
         }
 
         if (isFirst)
-            _wake();
+            _wakeLoopThread();
     }
 
-    private void Process(in Input input, long now)
+    private void Process(in LoopEvent input, long now)
     {
         if (input.Frame is { } frame)
         {
@@ -228,45 +226,45 @@ public sealed partial class ConsensusLoop
         if (input.Action is { } action)
             action();
         else
-            input.Group!.WantsTurn = true;
+            input.Group!.HasQueuedProposals = true;
         if (input.Group is { } group)
-            Activate(group);
+            MarkHasOutput(group);
     }
 
-    private void ReplacePeers(IPeerSender[] next)
+    private void ReplacePeers(IPeerSender[] senders)
     {
-        Peer[] former = _peers;
-        _peers = [.. next.Select(sender => Array.Find(former, peer => peer.Node == sender.Node) ?? new Peer(sender))];
-        _timed.UnionWith(_groups.Values);
-        foreach (Peer peer in _peers.Except(former))
+        Peer[] oldPeers = _peers;
+        _peers = [.. senders.Select(sender => Array.Find(oldPeers, peer => peer.Node == sender.Node) ?? new Peer(sender))];
+        _groupsWithPendingTimeouts.UnionWith(_groups.Values);
+        foreach (Peer peer in _peers.Except(oldPeers))
         {
             foreach (LoopGroup group in _groups.Values)
             {
-                peer.AddStart(group.Id);
-                Reconnect(group, peer);
+                peer.AddStartNotice(group.Id);
+                OnMessagesLost(group, peer);
             }
         }
     }
 
-    private void Begin(LoopGroup group)
+    private void StartGroup(LoopGroup group)
     {
         _groups[group.Id] = group;
         foreach (Peer peer in _peers)
-            peer.AddStart(group.Id);
-        if (group.Core.Membership.Voters == NodeSet.Of(_node))
+            peer.AddStartNotice(group.Id);
+        if (group.Core.Membership.Voters == NodeSet.Of(_nodeId))
             group.Core.Campaign();
     }
 
     private void Receive(Peer peer, Frame frame, long now)
     {
-        if (!peer.TryAccept(frame.Header, now, out bool areLost))
+        if (!peer.TryAccept(frame.Header, now, out bool hasLostFrames))
             return;
-        if (peer.OwesAnswer)
-            JoinHeartbeat(now);
-        if (areLost)
+        if (peer.IsAckDue)
+            AlignHeartbeats(now);
+        if (hasLostFrames)
         {
             foreach (LoopGroup group in _groups.Values)
-                Reconnect(group, peer);
+                OnMessagesLost(group, peer);
         }
 
         foreach (FrameItem item in frame.Items)
@@ -276,8 +274,8 @@ public sealed partial class ConsensusLoop
             if (item.Message is { } message)
                 Receive(group, message, item, now);
             else
-                Meet(group, peer, now);
-            Activate(group);
+                OnPeerReplicaStarted(group, peer, now);
+            MarkHasOutput(group);
         }
     }
 
@@ -285,63 +283,66 @@ public sealed partial class ConsensusLoop
     /// Handles a peer's notice that it has started its replica of the group. If the group has no leader, schedules the next election
     /// sooner, because the peer might complete a quorum.
     /// </summary>
-    private void Meet(LoopGroup group, Peer peer, long now)
+    private void OnPeerReplicaStarted(LoopGroup group, Peer peer, long now)
     {
-        Reconnect(group, peer);
+        OnMessagesLost(group, peer);
         if (group.Core.Leader == 0 && group.CampaignAt != 0)
-            group.CampaignAt = Math.Min(group.CampaignAt, After(now, Delay(group)));
+            group.CampaignAt = Math.Min(group.CampaignAt, AddTime(now, GetCampaignDelay(group)));
     }
 
-    private void Reconnect(LoopGroup group, Peer peer)
+    private void OnMessagesLost(LoopGroup group, Peer peer)
     {
-        group.Core.Reconnect(peer.Node);
-        Activate(group);
+        group.Core.OnMessagesLost(peer.Node);
+        MarkHasOutput(group);
     }
 
     private void Receive(LoopGroup group, Message message, in FrameItem item, long now)
     {
         RaftCore core = group.Core;
-        if (TermBound.Of(message.Term, core.Term) is var bound && bound < message.Term)
+        if (TermBound.Clamp(message.Term, core.Term) is var clampedTerm && clampedTerm < message.Term)
         {
-            core.Receive(new Message(MessageKind.NewTerm, message.From, _node, bound));
+            core.Receive(new Message(MessageKind.NewTerm, message.From, _nodeId, clampedTerm));
             return;
         }
 
         if (message is { Kind: MessageKind.AppendReply, IsGranted: true } && core.Role == Role.Leader && message.Term == core.Term)
-            _trace?.Counted(group.Id, core.Term, message.From, message.Index);
-        if (message.Kind == MessageKind.Append && message.Term >= core.Term && TryPause(group, message, item.Records))
+            _trace?.RecordAckReceived(group.Id, core.Term, message.From, message.Index);
+        if (message.Kind == MessageKind.Append && message.Term >= core.Term && PauseIfDiskFull(group, message, item.Records))
             message = message with { Entries = [] };
-        bool isLeaders = message.Kind is MessageKind.Append or MessageKind.Snapshot;
-        group.OwesReply |= isLeaders && item.NeedsReply;
-        (HardState before, bool led) = (core.HardState, core.Role == Role.Leader);
-        Received received = core.Receive(message, accepts: !isLeaders || !group.Replica.RefusesLeader(message.From, message.Term));
+        bool isFromLeader = message.Kind is MessageKind.Append or MessageKind.Snapshot;
+        group.IsReplyDue |= isFromLeader && item.NeedsReply;
+        (HardState oldState, bool wasLeader) = (core.HardState, core.Role == Role.Leader);
+        ReceiveResult result =
+            core.Receive(message, acceptsLeader: !isFromLeader || !group.Replica.RefusesLeader(message.From, message.Term));
         // Restart the election timer if this node has just voted, even for itself, to give that election time to finish (Raft dissertation,
         // figure 3.1). Also start it if this node has just lost its leadership, because leaders run no election timer.
-        if (!isLeaders && core.HardState != before && (core.HardState.Vote != 0 || led))
-            AwaitElection(group, now);
+        if (!isFromLeader && core.HardState != oldState && (core.HardState.Vote != 0 || wasLeader))
+            ResetElectionTimer(group, now);
         WriteHardState(group);
-        if (isLeaders && message.Term == core.Term)
-            group.Received =
-                (core.Term, Math.Max(message.Index + item.Records.Length, group.Received.Term == core.Term ? group.Received.Index : 0));
-        if (received.IsContradiction)
-            group.Replica.OnContradiction(message.From, message.Term);
-        else if (received.AppendFrom > 0)
-            group.Replica.Write(received.AppendFrom, item.Records.AsSpan((int)(received.AppendFrom - message.Index - 1)));
-        else if (received.SnapshotIndex > 0)
-            group.Replica.NeedSnapshot(message.From, received.SnapshotIndex);
+        if (isFromLeader && message.Term == core.Term)
+            group.LastReceivedFromLeader =
+                (core.Term, Math.Max(message.Index + item.Records.Length, group.LastReceivedFromLeader.Term == core.Term
+                    ? group.LastReceivedFromLeader.Index
+                    : 0));
+        if (result.HasDiverged)
+            group.Replica.OnDivergence(message.From, message.Term);
+        else if (result.AppendFrom > 0)
+            group.Replica.Write(result.AppendFrom, item.Records.AsSpan((int)(result.AppendFrom - message.Index - 1)));
+        else if (result.SnapshotIndex > 0)
+            group.Replica.RequestSnapshot(message.From, result.SnapshotIndex);
     }
 
-    private void Activate(LoopGroup group)
+    private void MarkHasOutput(LoopGroup group)
     {
-        if (group.IsActive)
+        if (group.HasPendingOutput)
             return;
-        group.IsActive = true;
-        _active.Add(group);
+        group.HasPendingOutput = true;
+        _groupsWithOutput.Add(group);
     }
 
     private bool IsRunning(LoopGroup group) => _groups.TryGetValue(group.Id, out LoopGroup? running) && running == group;
 
-    private Peer? PeerOf(int node)
+    private Peer? FindPeer(int node)
     {
         foreach (Peer peer in _peers)
         {
@@ -356,5 +357,5 @@ public sealed partial class ConsensusLoop
     /// An event queued for the loop's thread: a received frame, an action to run (perhaps for a group), or a group's request to propose its
     /// waiting writes.
     /// </summary>
-    private readonly record struct Input(Peer? Peer, Frame? Frame, LoopGroup? Group, Action? Action);
+    private readonly record struct LoopEvent(Peer? Peer, Frame? Frame, LoopGroup? Group, Action? Action);
 }

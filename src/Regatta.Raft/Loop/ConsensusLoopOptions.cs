@@ -23,13 +23,13 @@ public sealed record ConsensusLoopOptions
     /// <summary>
     /// The limit on bytes sent to one node and not yet acknowledged. Above this limit, the leader pauses sending entries to that node.
     /// </summary>
-    public long MaxBytesUnderWay { get; init; } = 16 << 20;
+    public long MaxBytesInFlight { get; init; } = 16 << 20;
 
     /// <summary>
     /// Given a term and an entry received from another node, copies the entry into the log's storage format. Returns null if the bytes are
     /// not a valid entry of that term. Called on any thread.
     /// </summary>
-    public Func<long, ReadOnlyMemory<byte>, byte[]?> ToRecord { get; init; } = static (_, content) => content.ToArray();
+    public Func<long, ReadOnlyMemory<byte>, byte[]?> ToLogRecord { get; init; } = static (_, content) => content.ToArray();
 
-    public CoreOptions Core { get; init; } = new(MaxEntriesPerMessage: 256, MaxEntriesInFlight: 1024);
+    public FlowControlOptions Core { get; init; } = new(MaxEntriesPerMessage: 256, MaxEntriesInFlight: 1024);
 }

@@ -11,11 +11,10 @@ internal enum FrameFlags : byte
 {
     None = 0,
 
-    /// <summary>Asks the receiver to reply with a frame immediately.</summary>
-    Asks = 1,
+    AckRequested = 1,
 
     /// <summary>Tells the receiver that some of its earlier frames never arrived.</summary>
-    Misses = 2,
+    GapDetected = 2,
 }
 
 /// <summary>
@@ -23,14 +22,16 @@ internal enum FrameFlags : byte
 /// restarts.
 /// </summary>
 /// <param name="Session">A random id that changes when the sender restarts.</param>
-/// <param name="Number">The frame's sequence number; it increases by one, so a gap shows lost frames.</param>
-/// <param name="AnsweredSession">
+/// <param name="Sequence">The frame's sequence number; it increases by one, so a gap shows lost frames.</param>
+/// <param name="AckedSession">
 /// The receiver's <c>Session</c> as last seen by the sender, or 0 if the sender has not received a frame yet.
 /// </param>
-/// <param name="Answered">The acknowledgement: <c>Number</c> of the last frame from the receiver that the sender has processed.</param>
-internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, long Number, ulong AnsweredSession, long Answered)
+/// <param name="AckedSequence">
+/// The acknowledgement: <c>Sequence</c> of the last frame from the receiver that the sender has processed.
+/// </param>
+internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, long Sequence, ulong AckedSession, long AckedSequence)
 {
-    public const int Bytes = 2 + (4 * sizeof(long));
+    public const int EncodedBytes = 2 + (4 * sizeof(long));
 }
 
 /// <summary>
@@ -61,10 +62,10 @@ internal readonly record struct FrameItem(long Group, Message? Message, byte[][]
 internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
 {
     private const byte Format = 1;
-    private const byte Started = 0;
-    private const uint MembershipFlag = 1u << 31;
+    private const byte StartNoticeKind = 0;
+    private const uint MembershipEntryFlag = 1u << 31;
     private const byte GrantedFlag = 1;
-    private const byte MemberFlag = 2;
+    private const byte SenderIsMemberFlag = 2;
     private const byte NoReplyFlag = 4;
 
     public static void WriteHeader(Span<byte> target, in FrameHeader header)
@@ -72,15 +73,15 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         target[0] = Format;
         target[1] = (byte)header.Flags;
         BinaryPrimitives.WriteUInt64LittleEndian(target[2..], header.Session);
-        BinaryPrimitives.WriteInt64LittleEndian(target[10..], header.Number);
-        BinaryPrimitives.WriteUInt64LittleEndian(target[18..], header.AnsweredSession);
-        BinaryPrimitives.WriteInt64LittleEndian(target[26..], header.Answered);
+        BinaryPrimitives.WriteInt64LittleEndian(target[10..], header.Sequence);
+        BinaryPrimitives.WriteUInt64LittleEndian(target[18..], header.AckedSession);
+        BinaryPrimitives.WriteInt64LittleEndian(target[26..], header.AckedSequence);
     }
 
-    public static void WriteStart(IBufferWriter<byte> target, long group)
+    public static void WriteStartNotice(IBufferWriter<byte> target, long group)
     {
         Write(target, group);
-        Write(target, Started);
+        Write(target, StartNoticeKind);
     }
 
     /// <param name="contents">The contents of the message's entries, in order.</param>
@@ -90,7 +91,8 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
     {
         Write(target, group);
         Write(target, (byte)message.Kind);
-        Write(target, (byte)((message.IsGranted ? GrantedFlag : 0) | (message.IsMember ? MemberFlag : 0) | (needsReply ? 0 : NoReplyFlag)));
+        Write(target,
+            (byte)((message.IsGranted ? GrantedFlag : 0) | (message.IsMember ? SenderIsMemberFlag : 0) | (needsReply ? 0 : NoReplyFlag)));
         Write(target, message.Term);
         Write(target, message.Index);
         Write(target, message.LogTerm);
@@ -100,7 +102,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         {
             EntryHeader header = message.Entries[i];
             Write(target, header.Term);
-            Write(target, (uint)contents[i].Length | (header.Membership.IsEmpty ? 0 : MembershipFlag));
+            Write(target, (uint)contents[i].Length | (header.Membership.IsEmpty ? 0 : MembershipEntryFlag));
             if (!header.Membership.IsEmpty)
             {
                 Write(target, (long)header.Membership.Voters.Bits);
@@ -112,15 +114,15 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         }
     }
 
-    /// <param name="toRecord">Converts a received entry to the log's format. See <see cref="ConsensusLoopOptions.ToRecord"/>.</param>
+    /// <param name="toRecord">Converts a received entry to the log's format. See <see cref="ConsensusLoopOptions.ToLogRecord"/>.</param>
     /// <exception cref="InvalidDataException">The frame is malformed.</exception>
     public static Frame Read(int from, int to, ReadOnlyMemory<byte> bytes, Func<long, ReadOnlyMemory<byte>, byte[]?> toRecord)
     {
         Reader reader = new(bytes);
-        if (reader.Byte() != Format)
+        if (reader.ReadByte() != Format)
             throw new InvalidDataException("A message between nodes has an unknown format.");
         FrameHeader header = new(
-            (FrameFlags)reader.Byte(), (ulong)reader.Number(), reader.Number(), (ulong)reader.Number(), reader.Number());
+            (FrameFlags)reader.ReadByte(), (ulong)reader.ReadInt64(), reader.ReadInt64(), (ulong)reader.ReadInt64(), reader.ReadInt64());
         List<FrameItem> items = new(reader.IsAtEnd ? 0 : 1);
         while (!reader.IsAtEnd)
             items.Add(ReadItem(ref reader, from, to, toRecord));
@@ -129,42 +131,44 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
 
     private static FrameItem ReadItem(ref Reader reader, int from, int to, Func<long, ReadOnlyMemory<byte>, byte[]?> toRecord)
     {
-        long group = reader.Number();
-        byte kind = reader.Byte();
-        if (kind == Started)
+        long group = reader.ReadInt64();
+        byte kind = reader.ReadByte();
+        if (kind == StartNoticeKind)
             return new FrameItem(group, null, [], NeedsReply: true);
         if (!Enum.IsDefined((MessageKind)kind))
             throw new InvalidDataException($"A message between nodes has the unknown kind {kind}.");
-        byte flags = reader.Byte();
+        byte flags = reader.ReadByte();
         bool needsReply = (flags & NoReplyFlag) == 0;
-        Message message = new((MessageKind)kind, from, to, TermBound.Checked(reader.Number()))
+        Message message = new((MessageKind)kind, from, to, TermBound.Validate(reader.ReadInt64()))
         {
             IsGranted = (flags & GrantedFlag) != 0,
-            IsMember = (flags & MemberFlag) != 0,
-            Index = reader.Index(),
-            LogTerm = TermBound.Checked(reader.Number()),
-            Commit = reader.Index(),
+            IsMember = (flags & SenderIsMemberFlag) != 0,
+            Index = reader.ReadIndex(),
+            LogTerm = TermBound.Validate(reader.ReadInt64()),
+            Commit = reader.ReadIndex(),
         };
-        uint count = reader.UInt();
+        uint count = reader.ReadUInt32();
         if (count == 0)
             return new FrameItem(group, message, [], needsReply);
-        reader.Need((long)count * (sizeof(long) + sizeof(uint)));
+        reader.EnsureAvailable((long)count * (sizeof(long) + sizeof(uint)));
         ImmutableArray<EntryHeader>.Builder headers = ImmutableArray.CreateBuilder<EntryHeader>((int)count);
         byte[][] records = new byte[count][];
-        long previous = message.LogTerm;
+        long previousTerm = message.LogTerm;
         for (uint i = 0; i < count; i++)
         {
-            long term = reader.Number();
-            if (term < previous || term < 1 || term > message.Term)
+            long term = reader.ReadInt64();
+            if (term < previousTerm || term < 1 || term > message.Term)
                 throw new InvalidDataException(
-                    $"The leader of term {message.Term} sends an entry of term {term} after one of term {previous}.");
-            previous = term;
-            uint length = reader.UInt();
+                    $"The leader of term {message.Term} sends an entry of term {term} after one of term {previousTerm}.");
+            previousTerm = term;
+            uint length = reader.ReadUInt32();
             Membership membership =
-                (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
+                (length & MembershipEntryFlag) == 0
+                    ? default
+                    : new(new NodeSet((ulong)reader.ReadInt64()), new NodeSet((ulong)reader.ReadInt64()));
             headers.Add(new EntryHeader(term, membership));
             // Validate the entry now, because an invalid entry that reached the log would stop the whole node.
-            records[i] = toRecord(term, reader.Take((int)(length & ~MembershipFlag)))
+            records[i] = toRecord(term, reader.ReadBytes((int)(length & ~MembershipEntryFlag)))
                 ?? throw new InvalidDataException($"Entry {message.Index + 1 + i} of group {group} cannot be read.");
         }
 
@@ -190,35 +194,35 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
     }
 
     /// <summary>Reads the fields of a frame in order; throws if the frame is truncated.</summary>
-    private ref struct Reader(ReadOnlyMemory<byte> rest)
+    private ref struct Reader(ReadOnlyMemory<byte> buffer)
     {
-        private ReadOnlyMemory<byte> _rest = rest;
+        private ReadOnlyMemory<byte> _remaining = buffer;
 
-        public readonly bool IsAtEnd => _rest.IsEmpty;
+        public readonly bool IsAtEnd => _remaining.IsEmpty;
 
-        public readonly void Need(long length)
+        public readonly void EnsureAvailable(long length)
         {
-            if (length > _rest.Length)
+            if (length > _remaining.Length)
                 throw new InvalidDataException("A message between nodes is cut short.");
         }
 
-        public ReadOnlyMemory<byte> Take(int length)
+        public ReadOnlyMemory<byte> ReadBytes(int length)
         {
-            Need(length);
-            ReadOnlyMemory<byte> taken = _rest[..length];
-            _rest = _rest[length..];
-            return taken;
+            EnsureAvailable(length);
+            ReadOnlyMemory<byte> bytes = _remaining[..length];
+            _remaining = _remaining[length..];
+            return bytes;
         }
 
-        public byte Byte() => Take(1).Span[0];
+        public byte ReadByte() => ReadBytes(1).Span[0];
 
-        public uint UInt() => BinaryPrimitives.ReadUInt32LittleEndian(Take(sizeof(uint)).Span);
+        public uint ReadUInt32() => BinaryPrimitives.ReadUInt32LittleEndian(ReadBytes(sizeof(uint)).Span);
 
-        public long Number() => BinaryPrimitives.ReadInt64LittleEndian(Take(sizeof(long)).Span);
+        public long ReadInt64() => BinaryPrimitives.ReadInt64LittleEndian(ReadBytes(sizeof(long)).Span);
 
-        public long Index()
+        public long ReadIndex()
         {
-            long index = Number();
+            long index = ReadInt64();
             return index >= 0 ? index : throw new InvalidDataException($"A message between nodes has the index {index}.");
         }
     }

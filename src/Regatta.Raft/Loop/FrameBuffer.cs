@@ -11,16 +11,15 @@ internal sealed class FrameBuffer : IBufferWriter<byte>
     // Small enough to stay off the large object heap, which only a full garbage collection frees.
     private const int BlockBytes = 64 << 10;
 
-    private Memory<byte> _rest;
+    private Memory<byte> _remainingBlock;
 
-    /// <summary>The number of bytes written to the current frame so far.</summary>
     public int WrittenCount { get; private set; }
 
     /// <summary>Finishes the current frame and returns its bytes, which this buffer never overwrites.</summary>
-    public Memory<byte> Take()
+    public Memory<byte> TakeFrame()
     {
-        Memory<byte> frame = _rest[..WrittenCount];
-        (_rest, WrittenCount) = (_rest.Length > BlockBytes ? default : _rest[WrittenCount..], 0);
+        Memory<byte> frame = _remainingBlock[..WrittenCount];
+        (_remainingBlock, WrittenCount) = (_remainingBlock.Length > BlockBytes ? default : _remainingBlock[WrittenCount..], 0);
         return frame;
     }
 
@@ -30,14 +29,14 @@ internal sealed class FrameBuffer : IBufferWriter<byte>
 
     public Memory<byte> GetMemory(int sizeHint = 0)
     {
-        int needed = WrittenCount + Math.Max(1, sizeHint);
-        if (needed > _rest.Length)
+        int requiredBytes = WrittenCount + Math.Max(1, sizeHint);
+        if (requiredBytes > _remainingBlock.Length)
         {
-            byte[] block = GC.AllocateUninitializedArray<byte>(Math.Max(BlockBytes, needed + WrittenCount));
-            _rest[..WrittenCount].CopyTo(block);
-            _rest = block;
+            byte[] block = GC.AllocateUninitializedArray<byte>(Math.Max(BlockBytes, requiredBytes + WrittenCount));
+            _remainingBlock[..WrittenCount].CopyTo(block);
+            _remainingBlock = block;
         }
 
-        return _rest[WrittenCount..];
+        return _remainingBlock[WrittenCount..];
     }
 }

@@ -16,29 +16,31 @@ public interface IReplica
     /// <summary>
     /// Whether to postpone this node's election because another node would make a better leader. Checked before each election.
     /// </summary>
-    bool DefersElection { get; }
+    bool ShouldDeferElection { get; }
 
     /// <summary>
     /// Proposes the group's queued writes with <see cref="RaftCore.Propose"/>, or refuses them if this node is not the leader. Called in
-    /// response to <see cref="LoopGroup.RequestTurn"/>.
+    /// response to <see cref="LoopGroup.SchedulePropose"/>.
     /// </summary>
-    void TakeTurn(RaftCore core);
+    void ProposeQueued(RaftCore core);
 
     /// <summary>Queues the term and vote to be written to disk with the next sync.</summary>
     void Write(HardState state);
 
     /// <summary>Queues the empty entry with which a new leader begins its term.</summary>
-    void WriteEmpty(long term);
+    void WriteEmptyEntry(long term);
 
     /// <summary>
     /// Queues entries received from the leader for writing. They replace any existing entries from index <paramref name="first"/> on.
     /// </summary>
-    /// <param name="records">The records made by <see cref="ConsensusLoopOptions.ToRecord"/>. The callee takes ownership of them.</param>
+    /// <param name="records">
+    /// The records made by <see cref="ConsensusLoopOptions.ToLogRecord"/>. The callee takes ownership of them.
+    /// </param>
     void Write(long first, ReadOnlySpan<byte[]> records);
 
     /// <summary>
     /// Reads a log entry and returns the bytes to send to a follower. The follower decodes them with
-    /// <see cref="ConsensusLoopOptions.ToRecord"/>.
+    /// <see cref="ConsensusLoopOptions.ToLogRecord"/>.
     /// </summary>
     ReadOnlyMemory<byte> Read(long index);
 
@@ -48,9 +50,8 @@ public interface IReplica
     void Commit(long index);
 
     /// <summary>Called when the group's term or leader changes, or when this node starts or stops serving as the leader.</summary>
-    void OnChanged(GroupView view);
+    void OnChanged(LeadershipView view);
 
-    /// <summary>Called when this node acknowledges the entries up to <paramref name="index"/> to the leader of the given term.</summary>
     void OnAcknowledged(long term, long index);
 
     /// <summary>
@@ -59,22 +60,24 @@ public interface IReplica
     bool RefusesLeader(int leader, long term);
 
     /// <summary>
-    /// Called when a leader's message contradicts this node's committed entries. See <see cref="Received.IsContradiction"/>.
+    /// Called when a leader's message contradicts this node's committed entries. See <see cref="ReceiveResult.HasDiverged"/>.
     /// </summary>
-    void OnContradiction(int leader, long term);
+    void OnDivergence(int leader, long term);
 
     /// <summary>
     /// Called when this node must fetch a snapshot at the given index or later, because the leader has compacted entries that the node
     /// needs.
     /// </summary>
-    void NeedSnapshot(int leader, long index);
+    void RequestSnapshot(int leader, long index);
 
     /// <summary>Whether this node stores no more data for the group now, because its disk is full.</summary>
     /// <param name="isBehind">Whether the leader has committed entries that this node lacks.</param>
-    bool RefusesData(bool isBehind);
+    bool RefusesWritesOnFullDisk(bool isBehind);
 
-    /// <summary>Whether a record made by <see cref="ConsensusLoopOptions.ToRecord"/> holds a write, and not only Raft's own data.</summary>
-    bool IsData(byte[] record);
+    /// <summary>
+    /// Whether a record made by <see cref="ConsensusLoopOptions.ToLogRecord"/> holds a write, and not only Raft's own data.
+    /// </summary>
+    bool IsWriteRecord(byte[] record);
 }
 
 /// <summary>
@@ -82,20 +85,18 @@ public interface IReplica
 /// </summary>
 public interface IConsensusTrace
 {
-    /// <summary>Records that this node has won the election for the given term.</summary>
-    void Won(long group, long term);
+    void RecordElected(long group, long term);
 
     /// <summary>
     /// Records that this node has acknowledged entries to the leader of the given term. Up to the given index, this node's log is synced
     /// and matches the leader's.
     /// </summary>
-    void Matched(long group, long term, long index);
+    void RecordAckSent(long group, long term, long index);
 
     /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>
-    void Counted(long group, long term, long member, long index);
+    void RecordAckReceived(long group, long term, long member, long index);
 
-    /// <summary>Records that this node has learned that the entries up to the given index are committed.</summary>
-    void Committed(long group, long index);
+    void RecordCommitted(long group, long index);
 }
 
 /// <summary>The transport that sends frames (batches of Raft messages) to one other node. Thread-safe.</summary>

@@ -9,7 +9,7 @@ namespace Regatta.Raft.Loop;
 public sealed class LoopGroup
 {
     private readonly ConsensusLoop _loop;
-    private GroupView _view;
+    private LeadershipView _view;
 
     internal LoopGroup(ConsensusLoop loop, long id, RaftCore core, IReplica replica)
     {
@@ -17,15 +17,15 @@ public sealed class LoopGroup
         Id = id;
         Core = core;
         Replica = replica;
-        Written = core.HardState;
-        Extent = core.Extent;
-        Committed = core.Commit;
-        _view = new GroupView(core.Term, 0, IsReady: false, core.Membership.Voters, NodeSet.Empty);
+        WrittenHardState = core.HardState;
+        WrittenLogEnd = core.LogEnd;
+        CommitReportedToReplica = core.CommitIndex;
+        _view = new LeadershipView(core.Term, 0, IsReadyLeader: false, core.Membership.Voters, NodeSet.Empty);
     }
 
     public long Id { get; }
 
-    public GroupView View => Volatile.Read(ref _view);
+    public LeadershipView View => Volatile.Read(ref _view);
 
     internal RaftCore Core { get; }
 
@@ -34,34 +34,29 @@ public sealed class LoopGroup
     /// <summary>
     /// Whether the group is queued to have its output (log writes, messages, commits) processed in the loop's current step.
     /// </summary>
-    internal bool IsActive { get; set; }
+    internal bool HasPendingOutput { get; set; }
 
-    internal bool WantsTurn { get; set; }
+    internal bool HasQueuedProposals { get; set; }
 
     /// <summary>Whether the group's outgoing messages are held back until its term and vote are synced.</summary>
-    internal bool IsHeld { get; set; }
+    internal bool IsHardStateUnsynced { get; set; }
 
-    /// <summary>Whether the group has log writes that are not synced yet.</summary>
-    internal bool IsWriting { get; set; }
+    internal bool HasUnsyncedWrites { get; set; }
 
-    internal HardState Written { get; set; }
+    internal HardState WrittenHardState { get; set; }
 
-    internal LogExtent Extent { get; set; }
+    internal LogEndMarker WrittenLogEnd { get; set; }
 
-    /// <summary>The last index passed to <see cref="IReplica.Commit"/>.</summary>
-    internal long Committed { get; set; }
+    internal long CommitReportedToReplica { get; set; }
 
-    /// <summary>The latest term in which this node became the leader.</summary>
-    internal long LedTerm { get; set; }
+    internal long LastElectedTerm { get; set; }
 
-    /// <summary>The current leader's term, and the last index received from that leader.</summary>
-    internal (long Term, long Index) Received { get; set; }
+    internal (long Term, long Index) LastReceivedFromLeader { get; set; }
 
-    /// <summary>The term and index of the last acknowledgement that this node sent to a leader.</summary>
-    internal (long Term, long Index) Acknowledged { get; set; }
+    internal (long Term, long Index) LastAckSent { get; set; }
 
     /// <summary>Whether the leader expects an acknowledgement, even one that repeats the previous index.</summary>
-    internal bool OwesReply { get; set; }
+    internal bool IsReplyDue { get; set; }
 
     /// <summary>The timestamp at which this node will start an election, or 0 while the group has a live leader.</summary>
     internal long CampaignAt { get; set; }
@@ -69,19 +64,18 @@ public sealed class LoopGroup
     /// <summary>The timestamp at which this leader noticed that it had lost its quorum, or 0 while it has one.</summary>
     internal long QuorumLostAt { get; set; }
 
-    internal List<(TaskCompletionSource<bool> Confirmed, long Since)> Confirmations { get; } = [];
+    internal List<(TaskCompletionSource<bool> Completion, long RequestedAt)> PendingLeadershipChecks { get; } = [];
 
-    /// <summary>Asks the loop to call <see cref="IReplica.TakeTurn"/>, which proposes the group's queued writes.</summary>
-    public void RequestTurn() => _loop.RequestTurn(this);
+    public void SchedulePropose() => _loop.SchedulePropose(this);
 
     /// <summary>
     /// Confirms leadership for a linearizable read. Returns true once a majority has answered a message sent after this call, or false if
     /// this node is not the leader.
     /// </summary>
-    public Task<bool> ConfirmAsync() => _loop.ConfirmAsync(this);
+    public Task<bool> ConfirmLeadershipAsync() => _loop.ConfirmLeadershipAsync(this);
 
     /// <summary>Transfers the leadership to another voter once that voter has the whole log. Pass 0 to abort the transfer.</summary>
-    public void TransferLeadership(int successor) => _loop.Post(this, () => Core.TransferLeadership(successor));
+    public void TransferLeadership(int transferee) => _loop.Post(this, () => Core.TransferLeadership(transferee));
 
     /// <summary>Runs an action on the loop's thread. If the loop stops first, the task completes without running the action.</summary>
     public Task RunAsync(Action<RaftCore> action) => _loop.RunAsync(this, () => action(Core));
@@ -94,14 +88,14 @@ public sealed class LoopGroup
     /// every entry that was committed before that time.
     /// </summary>
     /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
-    public long? LastQuorumContact()
+    public long? GetLastQuorumContact()
     {
         while (true)
         {
-            GroupView view = View;
-            if (!view.IsReady)
+            LeadershipView view = View;
+            if (!view.IsReadyLeader)
                 return null;
-            long contact = _loop.ContactOf(view);
+            long contact = _loop.GetQuorumContactAt(view);
             // Retry if View changed during the calculation: we might have counted a reply from a node that no longer follows this leader.
             // This check is enough, because the loop removes such a node from View before it updates the node's contact time.
             if (ReferenceEquals(view, View))
@@ -109,5 +103,5 @@ public sealed class LoopGroup
         }
     }
 
-    internal void Show(GroupView view) => Volatile.Write(ref _view, view);
+    internal void PublishView(LeadershipView view) => Volatile.Write(ref _view, view);
 }

@@ -8,9 +8,9 @@ namespace Regatta.RaftLog.Engines;
 internal sealed class AppliedProgress
 {
     private readonly Lock _gate = new();
-    private readonly PriorityQueue<TaskCompletionSource, long> _byIndex = new();
-    private readonly PriorityQueue<TaskCompletionSource, long> _byRevision = new();
-    private readonly List<TaskCompletionSource> _due = [];
+    private readonly PriorityQueue<TaskCompletionSource, long> _indexWaiters = new();
+    private readonly PriorityQueue<TaskCompletionSource, long> _revisionWaiters = new();
+    private readonly List<TaskCompletionSource> _dueWaiters = [];
     private long _index;
     private long _revision;
     private Exception? _failure;
@@ -20,18 +20,15 @@ internal sealed class AppliedProgress
     /// <summary>The index of the last entry that has been applied and is visible to readers.</summary>
     public long Index => Volatile.Read(ref _index);
 
-    /// <summary>Completes when the entry at <paramref name="index"/> is applied.</summary>
     public ValueTask WaitForIndexAsync(long index, CancellationToken cancellationToken) =>
-        Index >= index ? default : new ValueTask(WaitAsync(_byIndex, index, byIndex: true, cancellationToken));
+        Index >= index ? default : new ValueTask(WaitAsync(_indexWaiters, index, byIndex: true, cancellationToken));
 
-    /// <summary>Completes when the next entry has been applied.</summary>
     public ValueTask WaitForNextAsync(CancellationToken cancellationToken) => WaitForIndexAsync(Index + 1, cancellationToken);
 
-    /// <summary>Completes when readers see at least <paramref name="revision"/>.</summary>
     public ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) =>
         Volatile.Read(ref _revision) >= revision
             ? default
-            : new ValueTask(WaitAsync(_byRevision, revision, byIndex: false, cancellationToken));
+            : new ValueTask(WaitAsync(_revisionWaiters, revision, byIndex: false, cancellationToken));
 
     public void Advance(long index, long revision)
     {
@@ -39,14 +36,14 @@ internal sealed class AppliedProgress
         {
             Volatile.Write(ref _revision, revision);
             Volatile.Write(ref _index, index);
-            TakeDue(_byIndex, index);
-            TakeDue(_byRevision, revision);
+            TakeDue(_indexWaiters, index);
+            TakeDue(_revisionWaiters, revision);
         }
 
-        // _due needs no lock, because only this method uses it and calls never overlap.
-        foreach (TaskCompletionSource waiter in _due)
+        // _dueWaiters needs no lock, because only this method uses it and calls never overlap.
+        foreach (TaskCompletionSource waiter in _dueWaiters)
             waiter.TrySetResult();
-        _due.Clear();
+        _dueWaiters.Clear();
     }
 
     /// <summary>
@@ -60,10 +57,10 @@ internal sealed class AppliedProgress
             if (_failure is not null)
                 return;
             _failure = failure;
-            waiters.AddRange(_byIndex.UnorderedItems.Select(item => item.Element));
-            waiters.AddRange(_byRevision.UnorderedItems.Select(item => item.Element));
-            _byIndex.Clear();
-            _byRevision.Clear();
+            waiters.AddRange(_indexWaiters.UnorderedItems.Select(item => item.Element));
+            waiters.AddRange(_revisionWaiters.UnorderedItems.Select(item => item.Element));
+            _indexWaiters.Clear();
+            _revisionWaiters.Clear();
         }
 
         foreach (TaskCompletionSource waiter in waiters)
@@ -96,12 +93,12 @@ internal sealed class AppliedProgress
         waiter.TrySetCanceled(cancellationToken);
     }
 
-    private void TakeDue(PriorityQueue<TaskCompletionSource, long> queue, long reached)
+    private void TakeDue(PriorityQueue<TaskCompletionSource, long> queue, long current)
     {
-        while (queue.TryPeek(out TaskCompletionSource? waiter, out long target) && target <= reached)
+        while (queue.TryPeek(out TaskCompletionSource? waiter, out long target) && target <= current)
         {
             queue.Dequeue();
-            _due.Add(waiter);
+            _dueWaiters.Add(waiter);
         }
     }
 }

@@ -16,8 +16,7 @@ public abstract class ConsensusEngine
     /// <summary>The engine's name, as used in the <c>raft.engine</c> option.</summary>
     public abstract string Name { get; }
 
-    /// <summary>Whether the engine supports membership changes.</summary>
-    public virtual bool ChangesMembers => false;
+    public virtual bool CanChangeMembers => false;
 
     /// <summary>
     /// Whether <see cref="INodeConsensus.Tick"/> and <see cref="IConsensus.FindFault"/> must be called periodically, even on an idle node.
@@ -66,35 +65,33 @@ internal sealed record EngineContext(
 /// <param name="Log">The group's Raft log, already opened.</param>
 internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress Progress)
 {
-    /// <summary>Returns the index of the last entry that has been flushed to the table's files.</summary>
-    public required Func<long> Flushed { get; init; }
+    public required Func<long> GetFlushedIndex { get; init; }
 
-    public required ILeaderCheck Leaders { get; init; }
+    public required IDivergenceCheck DivergenceCheck { get; init; }
 
-    /// <summary>Called before this node starts an election. Returns true to postpone the election.</summary>
-    public required Func<bool> DefersElection { get; init; }
+    public required Func<bool> ShouldDeferElection { get; init; }
 
-    /// <summary>See <see cref="Raft.Loop.IReplica.RefusesData"/>. Only Regatta's own engine asks.</summary>
-    public required Func<bool, bool> RefusesData { get; init; }
+    /// <summary>See <see cref="Raft.Loop.IReplica.RefusesWritesOnFullDisk"/>. Only Regatta's own engine asks.</summary>
+    public required Func<bool, bool> RefusesWritesOnFullDisk { get; init; }
 
     /// <summary>
     /// Called when this node needs a snapshot because the entries that it is missing have been compacted on the leader. The arguments are
     /// the leader's node id and the minimum snapshot index. Can be called repeatedly.
     /// </summary>
-    public required Action<long, long> NeedSnapshot { get; init; }
+    public required Action<long, long> RequestSnapshot { get; init; }
 }
 
 /// <summary>
 /// Tracks whether this node's committed entries have diverged from a Raft leader's, so that the engine refuses that leader's messages. Its
 /// methods are cheap.
 /// </summary>
-internal interface ILeaderCheck
+internal interface IDivergenceCheck
 {
     /// <summary>
     /// Whether the given leader's messages must be refused, because this node's committed entries are known to differ from that leader's.
     /// </summary>
-    bool Refuses(long leader, long term);
+    bool RefusesLeader(long leader, long term);
 
     /// <summary>Called when a message from the given leader contradicts this node's committed entries.</summary>
-    void OnContradiction(long leader, long term);
+    void OnDivergence(long leader, long term);
 }

@@ -17,7 +17,7 @@ internal interface IConsensus : IAsyncDisposable
     long LeaderNodeId { get; }
 
     /// <summary>Whether this node is the leader and is ready to serve linearizable reads. False if the engine has failed.</summary>
-    bool Leads { get; }
+    bool IsLeader { get; }
 
     /// <summary>Checks that the engine works. Called periodically.</summary>
     /// <returns>The reason why the group must be restarted, or null if the engine is healthy.</returns>
@@ -35,12 +35,12 @@ internal interface IConsensus : IAsyncDisposable
 
     /// <summary>
     /// Proposes and replicates an entry. Completes when every write in the entry has succeeded or failed. Never throws: failures are
-    /// reported to <c>callers</c>.
+    /// reported to <c>waiters</c>.
     /// </summary>
-    Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers);
+    Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters waiters);
 
     /// <summary>Sends the commit index to the followers. Called when there is no upcoming AppendEntries to carry it.</summary>
-    void TellCommit();
+    void BroadcastCommit();
 
     /// <summary>Confirms with a majority that this node was still the leader at some point after the call began (ReadIndex).</summary>
     /// <exception cref="OperationCanceledException">The call was cancelled before a majority answered.</exception>
@@ -51,17 +51,17 @@ internal interface IConsensus : IAsyncDisposable
     /// committed before that time.
     /// </summary>
     /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
-    long? LastQuorumContact();
+    long? GetLastQuorumContact();
 
     /// <summary>Transfers the leadership to the given peer. Call this only when no proposed entry is pending.</summary>
     /// <returns>Null if the peer is now the leader; otherwise the reason for the failure.</returns>
-    Task<string?> HandOverAsync(IPeer peer, CancellationToken cancellationToken);
+    Task<string?> TransferLeadershipAsync(IPeer peer, CancellationToken cancellationToken);
 
     /// <summary>Returns the last index that this node has acknowledged to the leader of the given term, or 0 if none.</summary>
-    long AcknowledgedIn(long term);
+    long GetAckedIndex(long term);
 
     /// <summary>Deletes log entries that have been flushed to the table's files. See <see cref="EntryLog.CompactAsync"/>.</summary>
-    Task CompactAsync(long flushed, long retainBytes);
+    Task CompactAsync(long flushedIndex, long retainBytes);
 
     /// <summary>
     /// Appends a membership change to the log. This node must be the leader. At most one voter can be added or removed at a time.

@@ -15,19 +15,19 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 {
     private readonly EngineContext _context;
     private readonly GroupReplica _replica;
-    private readonly EntryLog _entries;
+    private readonly EntryLog _log;
     private readonly ConsensusLoop _loop;
     private readonly ILogger _logger;
-    private TaskCompletionSource _changed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private IThreadPoolWorkItem? _writes;
+    private TaskCompletionSource _viewChanged = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private IThreadPoolWorkItem? _scheduledBatcher;
     private LoopGroup? _group;
 
-    /// <summary>The Raft core to propose entries to. Set only while <see cref="IReplica.TakeTurn"/> runs.</summary>
-    private RaftCore? _proposer;
+    /// <summary>The Raft core to propose entries to. Set only while <see cref="IReplica.ProposeQueued"/> runs.</summary>
+    private RaftCore? _proposingCore;
 
     public LoopConsensus(EngineContext context, ConsensusLoop loop, GroupReplica replica)
     {
-        (_context, _loop, _replica, _entries) = (context, loop, replica, replica.Log);
+        (_context, _loop, _replica, _log) = (context, loop, replica, replica.Log);
         _logger = context.Loggers.CreateLogger<LoopConsensus>();
     }
 
@@ -35,11 +35,11 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public long LeaderNodeId => _group?.View.Leader ?? 0;
 
-    public bool Leads => _group?.View.IsReady ?? false;
+    public bool IsLeader => _group?.View.IsReadyLeader ?? false;
 
     public bool IsPreferredLeader => _context.Members.IsPreferredLeader(_replica.GroupId);
 
-    public bool DefersElection => _replica.DefersElection();
+    public bool ShouldDeferElection => _replica.ShouldDeferElection();
 
     private LoopGroup Group => _group ?? throw new InvalidOperationException("The group has not started.");
 
@@ -47,16 +47,17 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public async Task<bool> StartAsync(CancellationToken cancellationToken)
     {
-        RaftCore core = _entries.NewCore((int)_context.NodeId, _context.Members.Founding, _loop.CoreOptions);
-        bool isAlone = core.Membership.Voters == NodeSet.Of((int)_context.NodeId);
+        RaftCore core = _log.CreateCore((int)_context.NodeId, _context.Members.InitialMembership, _loop.CoreOptions);
+        bool isSoleVoter = core.Membership.Voters == NodeSet.Of((int)_context.NodeId);
         // The loop's thread can invoke our callbacks before Add returns, so they must cope with _group being null.
         _group = _loop.Add(_replica.GroupId, core, this);
-        if (!isAlone)
+        if (!isSoleVoter)
             return false;
-        using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, _context.FailStop.Token);
+        using CancellationTokenSource linked =
+            CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, _context.FailStop.FailureToken);
         try
         {
-            await WaitForLeaderAsync(view => view.Leader == _context.NodeId, any.Token).ConfigureAwait(false);
+            await WaitForLeaderAsync(view => view.Leader == _context.NodeId, linked.Token).ConfigureAwait(false);
             return true;
         }
         catch (OperationCanceledException) when (_context.FailStop.Cause is { } cause)
@@ -73,47 +74,47 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public void Schedule(IThreadPoolWorkItem batcher)
     {
-        Volatile.Write(ref _writes, batcher);
-        Group.RequestTurn();
+        Volatile.Write(ref _scheduledBatcher, batcher);
+        Group.SchedulePropose();
     }
 
-    public Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers)
+    public Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters waiters)
     {
-        RaftCore core = _proposer ?? throw new InvalidOperationException("An entry was proposed out of turn.");
+        RaftCore core = _proposingCore ?? throw new InvalidOperationException("An entry was proposed out of turn.");
         if (core.Propose() == 0)
         {
-            callers.Fail(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written.");
+            waiters.Fail(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written.");
             return Task.CompletedTask;
         }
 
-        _entries.Propose(core.Term, payload, callers);
+        _log.Propose(core.Term, payload, waiters);
         // Let the batcher build the next entry without waiting for this one to be synced.
-        callers.FreeSlot();
-        return callers.Settled;
+        waiters.AllowNextEntry();
+        return waiters.Completion;
     }
 
-    public void TellCommit()
+    public void BroadcastCommit()
     {
         // Nothing to do: RaftCore sends the commit index to the followers automatically.
     }
 
     public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken) =>
-        await Group.ConfirmAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
+        await Group.ConfirmLeadershipAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
 
-    public long? LastQuorumContact() => _group?.LastQuorumContact();
+    public long? GetLastQuorumContact() => _group?.GetLastQuorumContact();
 
-    public async Task<string?> HandOverAsync(IPeer peer, CancellationToken cancellationToken)
+    public async Task<string?> TransferLeadershipAsync(IPeer peer, CancellationToken cancellationToken)
     {
         long term = Group.View.Term;
         Group.TransferLeadership((int)peer.NodeId);
-        using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
+        using TimeLimit timeout = new(_context.Options.TransferCampaignTimeout, _context.Time, cancellationToken);
         try
         {
             // Return as soon as any node is elected, even if it is not the transfer's target. Writes are blocked until we return. Waiting
             // longer could make forwarded writes fail, because the forwarding node gives up soon after the leader changes.
-            long elected = await WaitForLeaderAsync(
-                view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), limit.Token).ConfigureAwait(false);
-            return elected == peer.NodeId ? null : $"Node {elected} was elected instead of node {peer.NodeId}.";
+            long newLeader = await WaitForLeaderAsync(
+                view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), timeout.Token).ConfigureAwait(false);
+            return newLeader == peer.NodeId ? null : $"Node {newLeader} was elected instead of node {peer.NodeId}.";
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
@@ -125,91 +126,91 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         }
     }
 
-    public long AcknowledgedIn(long term) => _entries.MatchedIn(term);
+    public long GetAckedIndex(long term) => _log.GetAckedIndex(term);
 
-    public async Task CompactAsync(long flushed, long retainBytes)
+    public async Task CompactAsync(long flushedIndex, long retainBytes)
     {
-        if (!_entries.CanCompact(flushed, retainBytes))
+        if (!_log.CanCompact(flushedIndex, retainBytes))
             return;
-        Task synced = Task.CompletedTask;
+        Task syncTask = Task.CompletedTask;
         await Group.RunAsync(core =>
         {
-            synced = _entries.CompactAsync(flushed, retainBytes);
-            core.Compact(_entries.Snapshot.Index);
+            syncTask = _log.CompactAsync(flushedIndex, retainBytes);
+            core.Compact(_log.Snapshot.Index);
         }).ConfigureAwait(false);
-        await synced.ConfigureAwait(false);
+        await syncTask.ConfigureAwait(false);
     }
 
     public async Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken)
     {
-        string? whyNot = "the node is stopping";
+        string? error = "the node is stopping";
         await Group.RunAsync(core =>
         {
-            whyNot = WhyNot(core, next.Membership) ?? core.ProposeMembership(next.Membership);
-            if (whyNot is null)
-                _entries.Propose(core.Term, next);
+            error = ValidateVoters(core, next.Membership) ?? core.ProposeMembership(next.Membership);
+            if (error is null)
+                _log.Propose(core.Term, next);
         }).WaitAsync(cancellationToken).ConfigureAwait(false);
-        return whyNot;
+        return error;
     }
 
     public ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
         throw new NotSupportedException($"A group does not serve {method}: node {from} runs another consensus engine.");
 
-    void IReplica.TakeTurn(RaftCore core)
+    void IReplica.ProposeQueued(RaftCore core)
     {
-        if (_entries.IsBacklogged)
+        if (_log.IsSyncBacklogFull)
         {
-            Group.RequestTurn();
+            Group.SchedulePropose();
             return;
         }
 
-        _proposer = core;
+        _proposingCore = core;
         try
         {
-            Interlocked.Exchange(ref _writes, null)?.Execute();
+            Interlocked.Exchange(ref _scheduledBatcher, null)?.Execute();
         }
         finally
         {
-            _proposer = null;
+            _proposingCore = null;
         }
     }
 
-    void IReplica.Write(Raft.Core.HardState state) => _entries.WriteHardState(state.Term, state.Vote);
+    void IReplica.Write(Raft.Core.HardState state) => _log.WriteHardState(state.Term, state.Vote);
 
-    void IReplica.WriteEmpty(long term) => _entries.Propose(term, default, null);
+    void IReplica.WriteEmptyEntry(long term) => _log.Propose(term, default, null);
 
-    void IReplica.Write(long first, ReadOnlySpan<byte[]> records) => _entries.Write(first, [.. records]);
+    void IReplica.Write(long first, ReadOnlySpan<byte[]> records) => _log.Write(first, [.. records]);
 
-    ReadOnlyMemory<byte> IReplica.Read(long index) => _entries.ReadContent(index);
+    ReadOnlyMemory<byte> IReplica.Read(long index) => _log.ReadContent(index);
 
-    void IReplica.Commit(long index) => _entries.AdvanceCommit(index);
+    void IReplica.Commit(long index) => _log.AdvanceCommit(index);
 
-    void IReplica.OnAcknowledged(long term, long index) => _entries.NoteMatched(term, index);
+    void IReplica.OnAcknowledged(long term, long index) => _log.RecordAckToLeader(term, index);
 
-    void IReplica.OnChanged(GroupView view)
+    void IReplica.OnChanged(LeadershipView view)
     {
-        if (!view.IsReady)
+        if (!view.IsReadyLeader)
         {
-            foreach (ProposedEntry entry in _entries.TakeProposals(uncommitted: true))
-                entry.Waiters.Lost("this node lost the leadership");
+            foreach (ProposedEntry entry in _log.TakeProposals(uncommittedOnly: true))
+                entry.Waiters.OnOutcomeUnknown("this node lost the leadership");
         }
 
         if (view.Leader != 0)
             LogLeader(_replica.GroupId, view.Leader, view.Term);
         LeaderChanged?.Invoke(view.Leader);
-        Interlocked.Exchange(ref _changed, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
+        Interlocked.Exchange(ref _viewChanged, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
     }
 
-    bool IReplica.RefusesLeader(int leader, long term) => _replica.Leaders.Refuses(leader, term);
+    bool IReplica.RefusesLeader(int leader, long term) => _replica.DivergenceCheck.RefusesLeader(leader, term);
 
-    void IReplica.OnContradiction(int leader, long term) => _replica.Leaders.OnContradiction(leader, term);
+    void IReplica.OnDivergence(int leader, long term) => _replica.DivergenceCheck.OnDivergence(leader, term);
 
-    void IReplica.NeedSnapshot(int leader, long index) => _replica.NeedSnapshot(leader, index);
+    void IReplica.RequestSnapshot(int leader, long index) => _replica.RequestSnapshot(leader, index);
 
-    bool IReplica.RefusesData(bool isBehind) => _replica.RefusesData(isBehind);
+    bool IReplica.RefusesWritesOnFullDisk(bool isBehind) => _replica.RefusesWritesOnFullDisk(isBehind);
 
-    bool IReplica.IsData(byte[] record) => !LogRecord.IsConfiguration(record) && !LogRecord.Payload(record).IsEmpty;
+    bool IReplica.IsWriteRecord(byte[] record) => !LogRecord.IsConfiguration(record) && !LogRecord.GetPayload(record).IsEmpty;
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group}: node {Leader} leads in term {Term}")]
     private partial void LogLeader(long group, long leader, long term);
@@ -218,22 +219,22 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     /// Returns the reason to refuse a change of voters, or null if the change is safe. A node does not vote until it has learned that it
     /// belongs to the group, so a majority of the proposed voters must have learned that already.
     /// </summary>
-    private static string? WhyNot(RaftCore core, Membership next)
+    private static string? ValidateVoters(RaftCore core, Membership next)
     {
-        NodeSet able = NodeSet.Of(core.Id);
+        NodeSet informedNodes = NodeSet.Of(core.Id);
         foreach (ref readonly Progress progress in core.Progress)
-            able = progress.IsMember ? able.With(progress.Node) : able;
-        return next.Voters == core.Membership.Voters || able.IsMajorityOf(next.Voters)
+            informedNodes = progress.IsMember ? informedNodes.With(progress.Node) : informedNodes;
+        return next.Voters == core.Membership.Voters || informedNodes.IsMajorityOf(next.Voters)
             ? null
             : "too few of the new voters have received the membership change yet";
     }
 
-    private async Task<long> WaitForLeaderAsync(Func<GroupView, bool> isAwaited, CancellationToken cancellationToken)
+    private async Task<long> WaitForLeaderAsync(Func<LeadershipView, bool> predicate, CancellationToken cancellationToken)
     {
         while (true)
         {
-            Task changed = Volatile.Read(ref _changed).Task;
-            if (Group.View is var view && isAwaited(view))
+            Task changed = Volatile.Read(ref _viewChanged).Task;
+            if (Group.View is var view && predicate(view))
                 return view.Leader;
             await changed.WaitAsync(cancellationToken).ConfigureAwait(false);
         }

@@ -11,7 +11,7 @@ internal sealed class LoopEngine : ConsensusEngine
 {
     public override string Name => "raft";
 
-    public override bool ChangesMembers => true;
+    public override bool CanChangeMembers => true;
 
     internal override INodeConsensus Start(EngineContext node)
     {
@@ -20,13 +20,13 @@ internal sealed class LoopEngine : ConsensusEngine
             ElectionTimeout = node.Options.ElectionTimeout,
             MaxElectionTimeout = node.Options.MaxElectionTimeout,
             HeartbeatInterval = node.Options.HeartbeatInterval,
-            MaxBytesUnderWay = Math.Max(2 << 20, node.Log.Options.MaxPendingBytes / 4),
-            ToRecord = static (term, content) => LogRecord.FromContent(term, content.Span),
+            MaxBytesInFlight = Math.Max(2 << 20, node.Log.Options.MaxPendingBytes / 4),
+            ToLogRecord = static (term, content) => LogRecord.FromWireContent(term, content.Span),
         };
-        IEnumerable<FrameSender> Others() => node.Members.Others.Select(static peer => new FrameSender(peer));
-        ConsensusLoop loop = new((int)node.NodeId, Others(), options, node.Time, node.Log.Wake, node.Log.Trace);
-        node.Log.Host(loop);
-        node.Members.Changed += () => loop.SetPeers(Others());
+        IEnumerable<FrameSender> CreateSenders() => node.Members.Peers.Select(static peer => new FrameSender(peer));
+        ConsensusLoop loop = new((int)node.NodeId, CreateSenders(), options, node.Time, node.Log.WakeWriter, node.Log.Trace);
+        node.Log.AttachLoop(loop);
+        node.Members.Changed += () => loop.SetPeers(CreateSenders());
         return new NodeLoop(node, loop);
     }
 

@@ -4,29 +4,28 @@ namespace Regatta.RaftLog.Log;
 /// An asynchronous semaphore that counts bytes, to limit memory use. Requests are granted in order; one that is larger than the whole limit
 /// is granted when nothing else is in use. Thread-safe.
 /// </summary>
-public sealed class ByteBudget(long limit)
+public sealed class ByteBudget(long maxBytes)
 {
     private readonly Lock _gate = new();
     private readonly LinkedList<Waiter> _waiters = new();
-    private long _taken;
-    private int _waiting;
+    private long _reservedBytes;
+    private int _waiterCount;
 
-    public long Taken => Volatile.Read(ref _taken);
+    public long ReservedBytes => Volatile.Read(ref _reservedBytes);
 
-    /// <summary>Whether any caller is waiting for bytes to become available.</summary>
-    public bool IsWaitedFor => Volatile.Read(ref _waiting) > 0;
+    public bool HasWaiters => Volatile.Read(ref _waiterCount) > 0;
 
     /// <summary>
     /// Tries to reserve the given number of bytes without waiting. Returns false if too few are free, or if other callers are already
     /// waiting.
     /// </summary>
-    public bool TryTake(long bytes)
+    public bool TryReserve(long bytes)
     {
         lock (_gate)
         {
             if (_waiters.Count > 0 || !Fits(bytes))
                 return false;
-            _taken += bytes;
+            _reservedBytes += bytes;
             return true;
         }
     }
@@ -34,40 +33,40 @@ public sealed class ByteBudget(long limit)
     /// <summary>
     /// Reserves the given number of bytes immediately, even if that exceeds the limit. Intended for callers that cannot wait.
     /// </summary>
-    public void Take(long bytes)
+    public void ForceReserve(long bytes)
     {
         lock (_gate)
-            _taken += bytes;
+            _reservedBytes += bytes;
     }
 
     /// <summary>
     /// Reserves the given number of bytes, and waits if too few are free. The caller must return them with <see cref="Release"/>.
     /// </summary>
-    public ValueTask TakeAsync(long bytes, CancellationToken cancellationToken)
+    public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken)
     {
         Waiter waiter;
         lock (_gate)
         {
-            if (TryTake(bytes))
+            if (TryReserve(bytes))
                 return default;
             waiter = new Waiter(bytes);
             _waiters.AddLast(waiter);
-            _waiting = _waiters.Count;
+            _waiterCount = _waiters.Count;
         }
 
-        return new ValueTask(AwaitAsync(waiter, cancellationToken));
+        return new ValueTask(WaitAsync(waiter, cancellationToken));
     }
 
     public void Release(long bytes)
     {
         lock (_gate)
         {
-            _taken -= bytes;
-            Grant();
+            _reservedBytes -= bytes;
+            GrantWaiters();
         }
     }
 
-    private async Task AwaitAsync(Waiter waiter, CancellationToken cancellationToken)
+    private async Task WaitAsync(Waiter waiter, CancellationToken cancellationToken)
     {
         await using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
             _ => Cancel(waiter, cancellationToken), null);
@@ -82,27 +81,26 @@ public sealed class ByteBudget(long limit)
             // them.
             if (!_waiters.Remove(waiter))
                 return;
-            _waiting = _waiters.Count;
-            Grant();
+            _waiterCount = _waiters.Count;
+            GrantWaiters();
         }
 
         waiter.Completion.TrySetCanceled(cancellationToken);
     }
 
-    private void Grant()
+    private void GrantWaiters()
     {
         while (_waiters.First is { } first && Fits(first.Value.Bytes))
         {
-            _taken += first.Value.Bytes;
+            _reservedBytes += first.Value.Bytes;
             _waiters.RemoveFirst();
-            _waiting = _waiters.Count;
+            _waiterCount = _waiters.Count;
             first.Value.Completion.TrySetResult();
         }
     }
 
-    private bool Fits(long bytes) => _taken == 0 || _taken + bytes <= limit;
+    private bool Fits(long bytes) => _reservedBytes == 0 || _reservedBytes + bytes <= maxBytes;
 
-    /// <summary>A queued request for bytes.</summary>
     private sealed class Waiter(long bytes)
     {
         public long Bytes { get; } = bytes;

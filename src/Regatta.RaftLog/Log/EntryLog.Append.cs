@@ -10,7 +10,8 @@ internal sealed partial class EntryLog
     /// <see cref="CommitAsync"/> waits for that sync.
     /// </summary>
     /// <param name="record">
-    /// The encoded entry. This method fills in its checksum. The caller must have reserved its size with <see cref="ReserveAsync"/>.
+    /// The encoded entry. This method fills in its checksum. The caller must have reserved its size with
+    /// <see cref="ReserveUnsyncedBytesAsync"/>.
     /// </param>
     /// <returns>The entry's index.</returns>
     /// <exception cref="StaleTermException">The entry's term is not the current term. Nothing was appended.</exception>
@@ -18,31 +19,31 @@ internal sealed partial class EntryLog
     public long Append(byte[] record, ProposedEntry? proposal)
     {
         long index;
-        string? abandoned;
+        string? abandonReason;
         lock (_gate)
         {
-            long term = LogRecord.Term(record);
-            if (term != _hard.Term || term < 1)
+            long term = LogRecord.ReadTerm(record);
+            if (term != _hardState.Term || term < 1)
             {
-                store.Budget.Release(record.Length);
-                throw new StaleTermException(group, term, _hard.Term);
+                store.UnsyncedBytesBudget.Release(record.Length);
+                throw new StaleTermException(group, term, _hardState.Term);
             }
 
-            index = _last + 1;
-            LogRecord.Seal(record, group, index);
-            Task durable = store.Enqueue(LogOp.Put(group, index, record));
+            index = _lastIndex + 1;
+            LogRecord.WriteChecksum(record, group, index);
+            Task syncTask = store.Enqueue(LogOp.Put(group, index, record));
             // From here on a failure means an unknown outcome, because the entry can reach the disk even if the sync fails.
             if (proposal is not null)
                 proposal.IsInLog = true;
             // Throw if the log has already failed, so that the followers never get an entry that this node does not have.
-            if (durable.IsFaulted)
-                durable.GetAwaiter().GetResult();
-            Push(record, durable, proposal);
-            abandoned = _abandoned;
+            if (syncTask.IsFaulted)
+                syncTask.GetAwaiter().GetResult();
+            AddToTail(record, syncTask, proposal);
+            abandonReason = _applyStoppedReason;
         }
 
-        if (abandoned is not null)
-            proposal?.Waiters.Lost(abandoned);
+        if (abandonReason is not null)
+            proposal?.Waiters.OnOutcomeUnknown(abandonReason);
         return index;
     }
 
@@ -52,24 +53,25 @@ internal sealed partial class EntryLog
     /// truncation and the new entries are written atomically.
     /// </summary>
     /// <param name="records">
-    /// The encoded entries. This method fills in their checksums. The caller must have reserved their size with <see cref="ReserveAsync"/>.
+    /// The encoded entries. This method fills in their checksums. The caller must have reserved their size with
+    /// <see cref="ReserveUnsyncedBytesAsync"/>.
     /// </param>
     /// <returns>A task that completes when all the entries are synced, including those that were skipped.</returns>
     public Task AppendFromLeader(ReadOnlySpan<byte[]> records, long start)
     {
         List<StoredEntry>? replaced = null;
-        Task durable;
+        Task syncTask;
         lock (_gate)
         {
-            int known = Check(records, start);
-            Release(records[..known]);
-            durable = known == records.Length
-                ? DurableAtCore(start + known - 1)
-                : Replace(records[known..], start + known, out replaced);
+            int existingCount = ValidateAppend(records, start);
+            ReleaseBudget(records[..existingCount]);
+            syncTask = existingCount == records.Length
+                ? GetSyncTaskCore(start + existingCount - 1)
+                : TruncateAndAppend(records[existingCount..], start + existingCount, out replaced);
         }
 
-        Lose(replaced);
-        return durable;
+        FailProposals(replaced);
+        return syncTask;
     }
 
     /// <summary>
@@ -80,45 +82,51 @@ internal sealed partial class EntryLog
     /// <exception cref="InvalidOperationException">
     /// The log is already compacted past the snapshot's index, or the snapshot conflicts with a committed entry. Nothing was changed.
     /// </exception>
-    public Task SwitchAsync(in StateSwitch next)
+    public Task InstallSnapshotAsync(in SnapshotMetadata snapshot)
     {
         List<StoredEntry>? replaced = null;
-        Task durable;
+        Task syncTask;
         lock (_gate)
         {
-            bool keep = !next.IsOtherHistory && ThrowUnlessItFits(next);
+            bool keepSuffix = !snapshot.HasDiverged && ValidateSnapshot(snapshot);
             LogOp delete = LogOp.Delete(
-                group, next.IsOtherHistory ? 1 : _hard.SnapshotIndex + 1, keep ? next.Index : Math.Max(_last, next.Index));
-            if (next.LeaderTerm > _hard.Term)
-                _hard = _hard with { Term = next.LeaderTerm, Vote = next.Vote };
-            _hard = _hard with { SnapshotIndex = next.Index, SnapshotTerm = next.Term, State = next.State ?? _hard.State };
-            if (!keep)
-                _members.Clear();
-            SetFirstMembers(next.Index, keep ? MembersAtCore(next.Index) : next.Members);
-            durable = store.Enqueue(delete, LogOp.Put(group, _hard));
-            if (keep)
-                KeepAfter(next.Index);
+                group, snapshot.HasDiverged ? 1 : _hardState.SnapshotIndex + 1,
+                keepSuffix ? snapshot.Index : Math.Max(_lastIndex, snapshot.Index));
+            if (snapshot.LeaderTerm > _hardState.Term)
+                _hardState = _hardState with { Term = snapshot.LeaderTerm, Vote = snapshot.Vote };
+            _hardState = _hardState with
+            {
+                SnapshotIndex = snapshot.Index,
+                SnapshotTerm = snapshot.Term,
+                TableCopyId = snapshot.TableCopyId ?? _hardState.TableCopyId,
+            };
+            if (!keepSuffix)
+                _memberChanges.Clear();
+            SetSnapshotMembers(snapshot.Index, keepSuffix ? MembersAtCore(snapshot.Index) : snapshot.Members);
+            syncTask = store.Enqueue(delete, LogOp.Put(group, _hardState));
+            if (keepSuffix)
+                CompactTail(snapshot.Index);
             else
-                replaced = RestartAt(next.Index);
-            if (_commit < next.Index || next.IsOtherHistory)
-                Volatile.Write(ref _commit, next.Index);
+                replaced = ResetTo(snapshot.Index);
+            if (_commitIndex < snapshot.Index || snapshot.HasDiverged)
+                Volatile.Write(ref _commitIndex, snapshot.Index);
         }
 
-        Lose(replaced);
-        return durable;
+        FailProposals(replaced);
+        return syncTask;
     }
 
     /// <summary>
     /// Records that the table's data has moved to a new database. The last entry applied to that database must already be committed in this
     /// log. Completes when the record is synced.
     /// </summary>
-    /// <param name="state">The id of the new database.</param>
-    public Task SwitchAsync(UInt128 state)
+    /// <param name="stateId">The id of the new database.</param>
+    public Task SetTableCopyIdAsync(UInt128 stateId)
     {
         lock (_gate)
         {
-            _hard = _hard with { State = state };
-            return store.Enqueue(LogOp.Put(group, _hard));
+            _hardState = _hardState with { TableCopyId = stateId };
+            return store.Enqueue(LogOp.Put(group, _hardState));
         }
     }
 
@@ -126,128 +134,129 @@ internal sealed partial class EntryLog
     /// Reserves space for a record in the budget for unsynced bytes, which all groups share. Waits if too little is free, so that a slow
     /// disk delays proposals instead of exhausting memory.
     /// </summary>
-    public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken) => store.Budget.TakeAsync(bytes, cancellationToken);
+    public ValueTask ReserveUnsyncedBytesAsync(long bytes, CancellationToken cancellationToken) =>
+        store.UnsyncedBytesBudget.ReserveAsync(bytes, cancellationToken);
 
     /// <summary>Throws if the snapshot is older than the start of the log, or conflicts with a committed entry.</summary>
     /// <returns>True if the log contains the snapshot's last entry, so that the entries after it can be kept.</returns>
-    private bool ThrowUnlessItFits(in StateSwitch next)
+    private bool ValidateSnapshot(in SnapshotMetadata snapshot)
     {
-        if (next.Index < _hard.SnapshotIndex)
+        if (snapshot.Index < _hardState.SnapshotIndex)
             throw new InvalidOperationException(
-                $"Group {group}: the snapshot is at {next.Index}, but the log starts after {_hard.SnapshotIndex}; "
+                $"Group {group}: the snapshot is at {snapshot.Index}, but the log starts after {_hardState.SnapshotIndex}; "
                     + "a newer snapshot is needed.");
-        if (next.Index <= _last && TermAtCore(next.Index) == next.Term)
+        if (snapshot.Index <= _lastIndex && TermAtCore(snapshot.Index) == snapshot.Term)
             return true;
-        return next.Index > _commit
+        return snapshot.Index > _commitIndex
             ? false
-            : throw new InvalidOperationException($"Group {group}: a snapshot at {next.Index} disagrees with a committed entry.");
+            : throw new InvalidOperationException($"Group {group}: a snapshot at {snapshot.Index} disagrees with a committed entry.");
     }
 
     /// <summary>Throws, leaving the log unchanged, if appending the records would create a gap or an invalid sequence of terms.</summary>
     /// <returns>How many of the records the log already has.</returns>
-    private int Check(ReadOnlySpan<byte[]> records, long start)
+    private int ValidateAppend(ReadOnlySpan<byte[]> records, long start)
     {
         try
         {
-            int known = CountKnown(records, start);
-            if (known < records.Length)
-                CheckTerms(records[known..], start + known);
-            return known;
+            int existingCount = CountExisting(records, start);
+            if (existingCount < records.Length)
+                CheckTerms(records[existingCount..], start + existingCount);
+            return existingCount;
         }
         catch
         {
-            Release(records);
+            ReleaseBudget(records);
             throw;
         }
     }
 
-    private int CountKnown(ReadOnlySpan<byte[]> records, long start)
+    private int CountExisting(ReadOnlySpan<byte[]> records, long start)
     {
-        if (start > _last + 1)
+        if (start > _lastIndex + 1)
             throw new ArgumentOutOfRangeException(
-                nameof(start), start, $"Group {group}: the log ends at {_last}; entries must follow it without a gap.");
-        int known = 0;
-        for (; known < records.Length && start + known <= _last; known++)
+                nameof(start), start, $"Group {group}: the log ends at {_lastIndex}; entries must follow it without a gap.");
+        int existingCount = 0;
+        for (; existingCount < records.Length && start + existingCount <= _lastIndex; existingCount++)
         {
-            long index = start + known;
-            if (index > _commit && TermAtCore(index) != LogRecord.Term(records[known]))
+            long index = start + existingCount;
+            if (index > _commitIndex && TermAtCore(index) != LogRecord.ReadTerm(records[existingCount]))
                 break;
         }
 
-        return known;
+        return existingCount;
     }
 
-    private Task Replace(ReadOnlySpan<byte[]> records, long start, out List<StoredEntry>? replaced)
+    private Task TruncateAndAppend(ReadOnlySpan<byte[]> records, long start, out List<StoredEntry>? replaced)
     {
         replaced = null;
         List<LogOp> ops = new(records.Length + 1);
-        if (start <= _last)
+        if (start <= _lastIndex)
         {
-            ops.Add(LogOp.Delete(group, start, _last));
-            replaced = _tail.RemoveFrom(start);
+            ops.Add(LogOp.Delete(group, start, _lastIndex));
+            replaced = _tailCache.RemoveFrom(start);
             _sizes.Truncate(start - 1, replaced.Sum(entry => (long)entry.Record.Length));
-            _members.RemoveAll(change => change.Index >= start);
-            Volatile.Write(ref _last, start - 1);
+            _memberChanges.RemoveAll(change => change.Index >= start);
+            Volatile.Write(ref _lastIndex, start - 1);
         }
 
         for (int i = 0; i < records.Length; i++)
         {
-            LogRecord.Seal(records[i], group, start + i);
+            LogRecord.WriteChecksum(records[i], group, start + i);
             ops.Add(LogOp.Put(group, start + i, records[i]));
         }
 
-        Task durable = store.Enqueue(CollectionsMarshal.AsSpan(ops));
+        Task syncTask = store.Enqueue(CollectionsMarshal.AsSpan(ops));
         foreach (byte[] record in records)
-            Push(record, durable, null);
-        return durable;
+            AddToTail(record, syncTask, null);
+        return syncTask;
     }
 
     private void CheckTerms(ReadOnlySpan<byte[]> records, long start)
     {
-        long previous = TermAtCore(start - 1);
+        long previousTerm = TermAtCore(start - 1);
         foreach (byte[] record in records)
         {
-            long term = LogRecord.Term(record);
-            if (term < Math.Max(previous, 1) || term > _hard.Term)
+            long term = LogRecord.ReadTerm(record);
+            if (term < Math.Max(previousTerm, 1) || term > _hardState.Term)
                 throw new InvalidOperationException(
-                    $"Group {group}: an entry of term {term} cannot follow one of term {previous} in term {_hard.Term}.");
-            previous = term;
+                    $"Group {group}: an entry of term {term} cannot follow one of term {previousTerm} in term {_hardState.Term}.");
+            previousTerm = term;
         }
     }
 
-    private void Push(byte[] record, Task durable, ProposedEntry? proposal)
+    private void AddToTail(byte[] record, Task syncTask, ProposedEntry? proposal)
     {
-        _tail.Add(new StoredEntry(record, durable, proposal));
-        _sizes.Append(_last + 1, record.Length);
-        NoteMembers(_last + 1, record);
-        Volatile.Write(ref _last, _last + 1);
+        _tailCache.Add(new StoredEntry(record, syncTask, proposal));
+        _sizes.Append(_lastIndex + 1, record.Length);
+        RecordMembers(_lastIndex + 1, record);
+        Volatile.Write(ref _lastIndex, _lastIndex + 1);
     }
 
-    private void KeepAfter(long index)
+    private void CompactTail(long index)
     {
-        _tail.DropThrough(index);
+        _tailCache.EvictThrough(index);
         _sizes.Compact(index);
     }
 
-    private List<StoredEntry> RestartAt(long index)
+    private List<StoredEntry> ResetTo(long index)
     {
-        List<StoredEntry> replaced = _tail.RemoveFrom(_tail.First);
-        _tail.Restart(index + 1);
-        _sizes.Restart(index);
-        Volatile.Write(ref _last, index);
+        List<StoredEntry> replaced = _tailCache.RemoveFrom(_tailCache.FirstIndex);
+        _tailCache.Reset(index + 1);
+        _sizes.Reset(index);
+        Volatile.Write(ref _lastIndex, index);
         return replaced;
     }
 
-    private void Release(ReadOnlySpan<byte[]> records)
+    private void ReleaseBudget(ReadOnlySpan<byte[]> records)
     {
         foreach (byte[] record in records)
-            store.Budget.Release(record.Length);
+            store.UnsyncedBytesBudget.Release(record.Length);
     }
 
-    private static void Lose(List<StoredEntry>? replaced)
+    private static void FailProposals(List<StoredEntry>? replaced)
     {
         foreach (StoredEntry entry in replaced ?? [])
-            entry.Proposal?.Waiters.Lost("another node became the leader before the write was committed");
+            entry.Proposal?.Waiters.OnOutcomeUnknown("another node became the leader before the write was committed");
     }
 }
 

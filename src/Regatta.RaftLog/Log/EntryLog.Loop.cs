@@ -6,33 +6,34 @@ namespace Regatta.RaftLog.Log;
 // performs the syncs. Instead, that thread notifies the loop after each sync.
 internal sealed partial class EntryLog
 {
-    private const int KeptEntryBytes = 256 << 10;
+    private const int MaxCachedEntryBytes = 256 << 10;
 
     /// <summary>The first index of each term in the log, as of the time the log was opened.</summary>
-    private readonly List<(long First, long Term)> _terms = [];
+    private readonly List<(long First, long Term)> _termRuns = [];
 
     /// <summary>
     /// Whether to evict entries from memory as soon as they are applied, so that the garbage collector frees them in generation 0. The
     /// consensus loop rarely needs them again: it keeps its own record of each entry's term, and reads applied entries only to send them to
     /// a lagging follower.
     /// </summary>
-    private bool _dropsApplied;
+    private bool _evictsApplied;
 
     /// <summary>
     /// Whether the total size of the node's unsynced entries has reached its limit, in which case new proposals should wait.
     /// </summary>
-    public bool IsBacklogged => store.Budget.Taken >= store.Options.MaxPendingBytes;
+    public bool IsSyncBacklogFull => store.UnsyncedBytesBudget.ReservedBytes >= store.Options.MaxPendingBytes;
 
     /// <summary>Creates the group's Raft core from this log. Call after <see cref="Open"/>.</summary>
-    /// <param name="founding">The membership to use if the log records none.</param>
-    public RaftCore NewCore(int node, Membership founding, CoreOptions options)
+    /// <param name="initialMembership">The membership to use if the log records none.</param>
+    public RaftCore CreateCore(int node, Membership initialMembership, FlowControlOptions options)
     {
         lock (_gate)
         {
-            _dropsApplied = true;
-            Raft.Core.HardState hard = new(_hard.Term, (int)_hard.Vote);
-            Membership first = MembersAtCore(_hard.SnapshotIndex)?.Membership ?? founding;
-            return new RaftCore(node, hard, new LogIndex(_hard.SnapshotIndex, _hard.SnapshotTerm, first, Headers()), _commit, options);
+            _evictsApplied = true;
+            Raft.Core.HardState hardState = new(_hardState.Term, (int)_hardState.Vote);
+            Membership membership = MembersAtCore(_hardState.SnapshotIndex)?.Membership ?? initialMembership;
+            return new RaftCore(node, hardState, new LogTermIndex(
+                _hardState.SnapshotIndex, _hardState.SnapshotTerm, membership, GetHeaders()), _commitIndex, options);
         }
     }
 
@@ -44,10 +45,10 @@ internal sealed partial class EntryLog
     {
         lock (_gate)
         {
-            _hard = _hard with { Term = term, Vote = vote };
+            _hardState = _hardState with { Term = term, Vote = vote };
             _vote = vote;
             Volatile.Write(ref _term, term);
-            _ = store.Enqueue(LogOp.Put(group, _hard));
+            _ = store.Enqueue(LogOp.Put(group, _hardState));
         }
     }
 
@@ -55,19 +56,19 @@ internal sealed partial class EntryLog
     /// <param name="waiters">The callers that wait for the entry's result, or null if there are none.</param>
     public void Propose(long term, ReadOnlyMemory<byte> payload, IProposalWaiters? waiters)
     {
-        byte[] record = LogRecord.New(term, isConfiguration: false, payload.Span);
-        store.Budget.Take(record.Length);
+        byte[] record = LogRecord.Create(term, isConfiguration: false, payload.Span);
+        store.UnsyncedBytesBudget.ForceReserve(record.Length);
         Append(record, waiters is null ? null : new ProposedEntry(waiters));
     }
 
     /// <summary>Appends entries from the leader, starting at <paramref name="first"/> and replacing any conflicting ones.</summary>
-    /// <param name="records">The records, as created by <see cref="LogRecord.FromContent"/>.</param>
+    /// <param name="records">The records, as created by <see cref="LogRecord.FromWireContent"/>.</param>
     public void Write(long first, byte[][] records)
     {
         long bytes = 0;
         foreach (byte[] record in records)
             bytes += record.Length;
-        store.Budget.Take(bytes);
+        store.UnsyncedBytesBudget.ForceReserve(bytes);
         _ = AppendFromLeader(records, first);
     }
 
@@ -76,11 +77,11 @@ internal sealed partial class EntryLog
     {
         lock (_gate)
         {
-            if (_tail.Contains(index))
-                return LogRecord.Content(_tail[index].Record);
+            if (_tailCache.Contains(index))
+                return LogRecord.GetWireContent(_tailCache[index].Record);
         }
 
-        return LogRecord.Content(store.ReadEntry(group, index));
+        return LogRecord.GetWireContent(store.ReadEntry(group, index));
     }
 
     /// <summary>Advances the commit index to <paramref name="index"/>. The entries up to it must already be synced on this node.</summary>
@@ -88,36 +89,35 @@ internal sealed partial class EntryLog
     {
         lock (_gate)
         {
-            if (index <= _commit)
+            if (index <= _commitIndex)
                 return;
-            Volatile.Write(ref _commit, index);
-            Evict();
+            Volatile.Write(ref _commitIndex, index);
+            EvictCachedEntries();
         }
 
         OnCommit?.Invoke();
     }
 
-    /// <summary>Records the index up to which this node has acknowledged entries to the leader of the given term.</summary>
-    public void NoteMatched(long term, long index)
+    public void RecordAckToLeader(long term, long index)
     {
         lock (_gate)
-            _matched = new Position(term, index);
+            _matchedWithLeader = new IndexInLeaderTerm(term, index);
     }
 
-    /// <summary>Whether <see cref="CompactAsync"/> would delete anything.</summary>
-    public bool CanCompact(long flushed, long retainBytes)
+    public bool CanCompact(long flushedIndex, long retainBytes)
     {
         lock (_gate)
-            return _sizes.IndexLeaving(retainBytes, flushed) > _hard.SnapshotIndex;
+            return _sizes.FindCompactIndex(retainBytes, flushedIndex) > _hardState.SnapshotIndex;
     }
 
-    private IEnumerable<EntryHeader> Headers()
+    private IEnumerable<EntryHeader> GetHeaders()
     {
-        for (int i = 0; i < _terms.Count; i++)
+        for (int i = 0; i < _termRuns.Count; i++)
         {
-            long end = i + 1 < _terms.Count ? _terms[i + 1].First : _last + 1;
-            for (long index = _terms[i].First; index < end; index++)
-                yield return new EntryHeader(_terms[i].Term, _members.Find(change => change.Index == index).Members?.Membership ?? default);
+            long end = i + 1 < _termRuns.Count ? _termRuns[i + 1].First : _lastIndex + 1;
+            for (long index = _termRuns[i].First; index < end; index++)
+                yield return new EntryHeader(
+                    _termRuns[i].Term, _memberChanges.Find(change => change.Index == index).Members?.Membership ?? default);
         }
     }
 }

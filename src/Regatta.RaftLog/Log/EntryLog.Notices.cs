@@ -5,53 +5,53 @@ namespace Regatta.RaftLog.Log;
 // them in either order.
 internal sealed partial class EntryLog
 {
-    private Position _leaderCommit;
-    private Position _matched;
+    private IndexInLeaderTerm _leaderCommit;
+    private IndexInLeaderTerm _matchedWithLeader;
 
-    /// <summary>Records that the leader of the given term has committed up to <paramref name="index"/>.</summary>
-    public ValueTask OnLeaderCommitAsync(long term, long index) => LearnAsync(ref _leaderCommit, new Position(term, index));
+    public ValueTask OnLeaderCommitAsync(long term, long index) =>
+        UpdatePositionAsync(ref _leaderCommit, new IndexInLeaderTerm(term, index));
 
     /// <summary>
     /// Records that the entries up to <paramref name="index"/> are synced on this node and match the log of the given term's leader.
     /// </summary>
-    public ValueTask OnMatchedAsync(long term, long index) => LearnAsync(ref _matched, new Position(term, index));
+    public ValueTask OnMatchedAsync(long term, long index) =>
+        UpdatePositionAsync(ref _matchedWithLeader, new IndexInLeaderTerm(term, index));
 
-    /// <summary>Returns the last index that this node has acknowledged to the leader of the given term, or 0 if none.</summary>
-    public long MatchedIn(long term)
+    public long GetAckedIndex(long term)
     {
         lock (_gate)
-            return _matched.Term == term ? _matched.Index : 0;
+            return _matchedWithLeader.Term == term ? _matchedWithLeader.Index : 0;
     }
 
-    private ValueTask LearnAsync(ref Position known, Position news)
+    private ValueTask UpdatePositionAsync(ref IndexInLeaderTerm current, IndexInLeaderTerm update)
     {
         long end;
         long term;
-        Task durable;
+        Task syncTask;
         lock (_gate)
         {
             // Normally keep the newer position. But always replace a stored position whose term is above this node's current term, because
             // it would block every update from the current term.
-            if (news.CompareTo(known) > 0 || known.Term > _hard.Term)
-                known = news;
-            end = Math.Min(_leaderCommit.Index, _matched.Index);
-            if (_leaderCommit.Term != _matched.Term || _hard.Term != _matched.Term || end <= _commit)
+            if (update.CompareTo(current) > 0 || current.Term > _hardState.Term)
+                current = update;
+            end = Math.Min(_leaderCommit.Index, _matchedWithLeader.Index);
+            if (_leaderCommit.Term != _matchedWithLeader.Term || _hardState.Term != _matchedWithLeader.Term || end <= _commitIndex)
                 return default;
             term = TermAtCore(end);
-            durable = DurableAtCore(end);
+            syncTask = GetSyncTaskCore(end);
         }
 
-        return FinishAsync(end, term, durable);
+        return CommitAfterSyncAsync(end, term, syncTask);
     }
 
-    private async ValueTask FinishAsync(long end, long term, Task durable) =>
-        await CommitDurableAsync(end, term, durable, CancellationToken.None).ConfigureAwait(false);
+    private async ValueTask CommitAfterSyncAsync(long end, long term, Task syncTask) =>
+        await CommitDurableAsync(end, term, syncTask, CancellationToken.None).ConfigureAwait(false);
 
     /// <summary>
     /// A commit or match index, with the term of the leader that it applies to (not the entry's term). Ordered by term, then by index.
     /// </summary>
-    private readonly record struct Position(long Term, long Index)
+    private readonly record struct IndexInLeaderTerm(long Term, long Index)
     {
-        public int CompareTo(Position other) => Term != other.Term ? Term.CompareTo(other.Term) : Index.CompareTo(other.Index);
+        public int CompareTo(IndexInLeaderTerm other) => Term != other.Term ? Term.CompareTo(other.Term) : Index.CompareTo(other.Index);
     }
 }

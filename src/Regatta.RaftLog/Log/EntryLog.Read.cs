@@ -24,23 +24,23 @@ internal sealed partial class EntryLog
         lock (_gate)
         {
             Load();
-            CheckAgainst(applied);
-            _commit = Math.Max(_hard.SnapshotIndex, applied.Index);
-            Trace?.Opened(group, _hard, _last, TermAtCore(_last), _commit);
+            CheckAgainstAppliedState(applied);
+            _commitIndex = Math.Max(_hardState.SnapshotIndex, applied.Index);
+            Trace?.RecordOpened(group, _hardState, _lastIndex, TermAtCore(_lastIndex), _commitIndex);
         }
     }
 
     /// <summary>
-    /// Loads a stopped group's log in order to install a snapshot with <see cref="SwitchAsync(in StateSwitch)"/>. The log must be opened
-    /// again before the group uses it.
+    /// Loads a stopped group's log in order to install a snapshot with <see cref="InstallSnapshotAsync(in SnapshotMetadata)"/>. The log
+    /// must be opened again before the group uses it.
     /// </summary>
     /// <exception cref="InvalidDataException">The log is damaged. The message says where, and what to do.</exception>
-    public void OpenForSwitch()
+    public void OpenForSnapshotInstall()
     {
         lock (_gate)
         {
             Load();
-            _commit = _hard.SnapshotIndex;
+            _commitIndex = _hardState.SnapshotIndex;
         }
     }
 
@@ -49,20 +49,20 @@ internal sealed partial class EntryLog
     /// also return entries after <c>to</c>, so that a lagging follower can catch up with one message and one sync.
     /// </summary>
     /// <param name="isExact">If true, no entries past the requested range are returned.</param>
-    public LogRead Read(long from, long to, bool isExact)
+    public LogReadResult Read(long from, long to, bool isExact)
     {
         while (true)
         {
-            LogRead read;
+            LogReadResult read;
             lock (_gate)
             {
-                read = new LogRead(null, _hard.SnapshotIndex, _hard.SnapshotTerm);
+                read = new LogReadResult(null, _hardState.SnapshotIndex, _hardState.SnapshotTerm);
                 if (from > to)
                     return read with { Entries = [] };
-                if (to > _last)
-                    throw new ArgumentOutOfRangeException(nameof(to), to, $"Group {group}: the log ends at {_last}.");
-                if (_tail.Contains(from))
-                    return read with { Entries = FromTail(from, isExact ? to : _last, MaxReadBytes) };
+                if (to > _lastIndex)
+                    throw new ArgumentOutOfRangeException(nameof(to), to, $"Group {group}: the log ends at {_lastIndex}.");
+                if (_tailCache.Contains(from))
+                    return read with { Entries = ReadTail(from, isExact ? to : _lastIndex, MaxReadBytes) };
             }
 
             if (from <= read.SnapshotIndex)
@@ -82,24 +82,24 @@ internal sealed partial class EntryLog
         long to;
         lock (_gate)
         {
-            to = _commit;
+            to = _commitIndex;
             if (from > to)
                 return [];
-            if (_tail.Contains(from))
-                return FromTail(from, to, maxBytes);
+            if (_tailCache.Contains(from))
+                return ReadTail(from, to, maxBytes);
         }
 
         // A missing entry means damage, because committed entries are never truncated, and are not compacted before they are applied.
-        return TryReadStore(from, to, maxBytes) ?? throw store.Damaged(group, $"entry {from}", "it is missing");
+        return TryReadStore(from, to, maxBytes) ?? throw store.DamageError(group, $"entry {from}", "it is missing");
     }
 
-    private List<StoredEntry> FromTail(long from, long to, long maxBytes)
+    private List<StoredEntry> ReadTail(long from, long to, long maxBytes)
     {
         List<StoredEntry> entries = [];
         long bytes = 0;
-        for (long index = from; index <= Math.Min(to, _tail.Last); index++)
+        for (long index = from; index <= Math.Min(to, _tailCache.LastIndex); index++)
         {
-            StoredEntry entry = _tail[index];
+            StoredEntry entry = _tailCache[index];
             bytes += entry.Record.Length;
             if (bytes > maxBytes && entries.Count > 0)
                 break;
@@ -127,51 +127,55 @@ internal sealed partial class EntryLog
     private void Load()
     {
         HardState? stored = store.ReadHardState(group);
-        _hard = stored ?? default;
-        _terms.Clear();
-        _members.Clear();
-        if (_hard.Members is { } members)
-            _members.Add((_hard.SnapshotIndex, GroupMembers.Decode(members)));
-        _term = _hard.Term;
-        _vote = _hard.Vote;
-        _last = _hard.SnapshotIndex;
-        _tail.Restart(_hard.SnapshotIndex + 1);
-        _sizes.Restart(_hard.SnapshotIndex);
-        long previous = _hard.SnapshotTerm;
+        _hardState = stored ?? default;
+        _termRuns.Clear();
+        _memberChanges.Clear();
+        if (_hardState.Members is { } members)
+            _memberChanges.Add((_hardState.SnapshotIndex, GroupMembers.Decode(members)));
+        _term = _hardState.Term;
+        _vote = _hardState.Vote;
+        _lastIndex = _hardState.SnapshotIndex;
+        _tailCache.Reset(_hardState.SnapshotIndex + 1);
+        _sizes.Reset(_hardState.SnapshotIndex);
+        long previousTerm = _hardState.SnapshotTerm;
         store.Scan(
-            group, _hard.SnapshotIndex + 1, long.MaxValue - 1, (index, record) => Load(index, record, stored is not null, ref previous));
+            group, _hardState.SnapshotIndex + 1, long.MaxValue - 1,
+            (index, record) => LoadEntry(index, record, stored is not null, ref previousTerm));
     }
 
-    private bool Load(long index, byte[] record, bool isKnown, ref long previousTerm)
+    private bool LoadEntry(long index, byte[] record, bool hasHardState, ref long previousTerm)
     {
-        if (!isKnown)
-            throw store.Damaged(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index");
-        if (index != _last + 1)
-            throw store.Damaged(group, $"entry {_last + 1}", $"it is missing; the next one there is {index}");
-        long term = LogRecord.Term(record);
+        if (!hasHardState)
+            throw store.DamageError(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index");
+        if (index != _lastIndex + 1)
+            throw store.DamageError(group, $"entry {_lastIndex + 1}", $"it is missing; the next one there is {index}");
+        long term = LogRecord.ReadTerm(record);
         if (term < previousTerm)
-            throw store.Damaged(group, $"entry {index}", $"its term {term} is lower than its predecessor's, {previousTerm}");
-        if (term > _hard.Term)
-            throw store.Damaged(group, $"entry {index}", $"its term {term} is higher than the group's, {_hard.Term}");
-        if (_terms.Count == 0 || term > _terms[^1].Term)
-            _terms.Add((index, term));
+            throw store.DamageError(group, $"entry {index}", $"its term {term} is lower than its predecessor's, {previousTerm}");
+        if (term > _hardState.Term)
+            throw store.DamageError(group, $"entry {index}", $"its term {term} is higher than the group's, {_hardState.Term}");
+        if (_termRuns.Count == 0 || term > _termRuns[^1].Term)
+            _termRuns.Add((index, term));
         previousTerm = term;
-        Push(record, Task.CompletedTask, null);
-        while (_tail.Bytes > store.Options.TailCacheBytes && _tail.Count > 1)
-            _tail.DropFirst();
+        AddToTail(record, Task.CompletedTask, null);
+        while (_tailCache.Bytes > store.Options.TailCacheBytes && _tailCache.Count > 1)
+            _tailCache.EvictFirst();
         return true;
     }
 
-    private void CheckAgainst(in AppliedState applied)
+    private void CheckAgainstAppliedState(in AppliedState applied)
     {
-        if (applied.Index < _hard.SnapshotIndex)
-            throw store.Damaged(
-                group, $"entry {applied.Index + 1}", $"the table's state on disk needs it, but the log starts after {_hard.SnapshotIndex}");
-        if (applied.Index > _last)
-            throw store.Damaged(group, $"entry {_last + 1}", $"it is missing; the table's state on disk is already at {applied.Index}");
+        if (applied.Index < _hardState.SnapshotIndex)
+            throw store.DamageError(
+                group, $"entry {applied.Index + 1}",
+                $"the table's state on disk needs it, but the log starts after {_hardState.SnapshotIndex}");
+        if (applied.Index > _lastIndex)
+            throw store.DamageError(
+                group, $"entry {_lastIndex + 1}", $"it is missing; the table's state on disk is already at {applied.Index}");
         long term = TermAtCore(applied.Index);
         if (applied.Index > 0 && term != applied.Term)
-            throw store.Damaged(group, $"entry {applied.Index}", $"its term is {term}, but the table applied it in term {applied.Term}");
+            throw store.DamageError(
+                group, $"entry {applied.Index}", $"its term is {term}, but the table applied it in term {applied.Term}");
     }
 }
 
@@ -179,4 +183,4 @@ internal sealed partial class EntryLog
 /// <param name="Entries">The entries, or null if the first requested entry was compacted.</param>
 /// <param name="SnapshotIndex">Index of the last compacted entry.</param>
 /// <param name="SnapshotTerm">The term of the last compacted entry.</param>
-internal readonly record struct LogRead(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);
+internal readonly record struct LogReadResult(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);

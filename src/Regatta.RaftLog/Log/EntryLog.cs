@@ -9,22 +9,22 @@ namespace Regatta.RaftLog.Log;
 internal sealed partial class EntryLog(RaftLogStore store, long group)
 {
     private readonly Lock _gate = new();
-    private readonly LogTail _tail = new();
-    private readonly LogSizes _sizes = new();
+    private readonly LogTailCache _tailCache = new();
+    private readonly LogSizeEstimator _sizes = new();
 
     /// <summary>
     /// The latest hard state, which might not be synced yet. Raft reads <see cref="_term"/> and <see cref="_vote"/> instead, which
     /// SetTermAsync updates only after the sync.
     /// </summary>
-    private HardState _hard;
+    private HardState _hardState;
 
     private long _vote;
     private long _term;
-    private long _last;
-    private long _commit;
+    private long _lastIndex;
+    private long _commitIndex;
 
     /// <summary>The reason why the group has stopped applying entries, or null while it is running.</summary>
-    private string? _abandoned;
+    private string? _applyStoppedReason;
 
     /// <summary>Called whenever the commit index advances. No locks are held during the call. Set this before using the log.</summary>
     public Action? OnCommit { get; set; }
@@ -32,13 +32,13 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     public long Group => group;
 
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>
-    public GroupTrace? Trace => store.Trace;
+    public RaftEventTrace? Trace => store.Trace;
 
     public long Term => Volatile.Read(ref _term);
 
-    public long Last => Volatile.Read(ref _last);
+    public long LastIndex => Volatile.Read(ref _lastIndex);
 
-    public long Commit => Volatile.Read(ref _commit);
+    public long CommitIndex => Volatile.Read(ref _commitIndex);
 
     /// <summary>Index and term of the last entry that was compacted.</summary>
     public (long Index, long Term) Snapshot
@@ -46,7 +46,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         get
         {
             lock (_gate)
-                return (_hard.SnapshotIndex, _hard.SnapshotTerm);
+                return (_hardState.SnapshotIndex, _hardState.SnapshotTerm);
         }
     }
 
@@ -55,12 +55,11 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         get
         {
             lock (_gate)
-                return new LogBounds(_hard.SnapshotIndex + 1, _last, _commit, _sizes.Bytes);
+                return new LogBounds(_hardState.SnapshotIndex + 1, _lastIndex, _commitIndex, _sizes.Bytes);
         }
     }
 
-    /// <summary>Whether this node has either not voted in the current term, or has already voted for the given candidate.</summary>
-    public bool MayVoteFor(long candidate)
+    public bool CanVoteFor(long candidate)
     {
         lock (_gate)
             return _vote == 0 || _vote == candidate;
@@ -68,11 +67,11 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
 
     /// <summary>Returns the last index and the commit index, provided that the given term is still the current one.</summary>
     /// <returns>Null if the term has changed.</returns>
-    public (long Last, long Commit)? EndIn(long term)
+    public (long LastIndex, long CommitIndex)? GetIndexesInTerm(long term)
     {
         // An unchanged term proves that no other leader has modified the log.
         lock (_gate)
-            return _hard.Term == term ? (_last, _commit) : null;
+            return _hardState.Term == term ? (_lastIndex, _commitIndex) : null;
     }
 
     /// <summary>
@@ -82,8 +81,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     {
         lock (_gate)
         {
-            long term = TermAtCore(_last);
-            return lastTerm > term || (lastTerm == term && lastIndex >= _last);
+            long term = TermAtCore(_lastIndex);
+            return lastTerm > term || (lastTerm == term && lastIndex >= _lastIndex);
         }
     }
 
@@ -91,18 +90,18 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     public async ValueTask<HardState> SetTermAsync(Func<HardState, HardState> change)
     {
         HardState next;
-        Task durable;
+        Task syncTask;
         lock (_gate)
         {
-            next = change(_hard);
-            if (next.Term < _hard.Term)
-                throw new InvalidOperationException($"Group {group}: the term would go back from {_hard.Term} to {next.Term}.");
-            _hard = next;
-            durable = store.Enqueue(LogOp.Put(group, next));
+            next = change(_hardState);
+            if (next.Term < _hardState.Term)
+                throw new InvalidOperationException($"Group {group}: the term would go back from {_hardState.Term} to {next.Term}.");
+            _hardState = next;
+            syncTask = store.Enqueue(LogOp.Put(group, next));
         }
 
         // This wait is not cancellable, because the queued change reaches the disk anyway, and the visible term and vote must match it.
-        await durable.ConfigureAwait(false);
+        await syncTask.ConfigureAwait(false);
         lock (_gate)
         {
             if (next.Term >= _term)
@@ -119,10 +118,10 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     /// Returns a task that completes when the entry at the given index is synced. If the entry is no longer cached in memory, the task is
     /// already complete.
     /// </summary>
-    public Task DurableAt(long index)
+    public Task GetSyncTask(long index)
     {
         lock (_gate)
-            return DurableAtCore(index);
+            return GetSyncTaskCore(index);
     }
 
     /// <summary>
@@ -133,82 +132,83 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     public async ValueTask<long> CommitAsync(long end, CancellationToken cancellationToken)
     {
         long term;
-        Task durable;
+        Task syncTask;
         lock (_gate)
         {
-            end = Math.Min(end, _last);
-            if (end <= _commit)
+            end = Math.Min(end, _lastIndex);
+            if (end <= _commitIndex)
                 return 0;
             term = TermAtCore(end);
-            durable = DurableAtCore(end);
+            syncTask = GetSyncTaskCore(end);
         }
 
-        return await CommitDurableAsync(end, term, durable, cancellationToken).ConfigureAwait(false);
+        return await CommitDurableAsync(end, term, syncTask, cancellationToken).ConfigureAwait(false);
     }
 
-    private async ValueTask<long> CommitDurableAsync(long end, long term, Task durable, CancellationToken cancellationToken)
+    private async ValueTask<long> CommitDurableAsync(long end, long term, Task syncTask, CancellationToken cancellationToken)
     {
-        if (!durable.IsCompletedSuccessfully)
-            await durable.WaitAsync(cancellationToken).ConfigureAwait(false);
-        long count = Advance(end, term, out List<ProposedEntry>? committed);
+        if (!syncTask.IsCompletedSuccessfully)
+            await syncTask.WaitAsync(cancellationToken).ConfigureAwait(false);
+        long count = CommitThrough(end, term, out List<ProposedEntry>? committed);
         if (count == 0)
             return 0;
         OnCommit?.Invoke();
         foreach (ProposedEntry entry in committed ?? [])
-            entry.Waiters.Committed();
+            entry.Waiters.OnCommitted();
         return count;
     }
 
     /// <summary>
     /// Detaches the proposals from the applied entries in the given index range, so that the proposals can be garbage collected.
     /// </summary>
-    public void ForgetProposals(long from, long to)
+    public void DetachProposals(long from, long to)
     {
         lock (_gate)
         {
-            for (long index = Math.Max(from, _tail.First); index <= Math.Min(to, _tail.Last); index++)
+            for (long index = Math.Max(from, _tailCache.FirstIndex); index <= Math.Min(to, _tailCache.LastIndex); index++)
             {
-                if (_tail[index].Proposal is not null)
-                    _tail.ForgetProposal(index);
+                if (_tailCache[index].Proposal is not null)
+                    _tailCache.DetachProposal(index);
             }
 
             // Evict the applied entries, but keep the last one for term lookups. If that one is large, evict it too, because an idle table
             // would hold it in memory indefinitely.
-            if (_dropsApplied)
-                _tail.DropThrough(_tail.Contains(to) && _tail[to].Record.Length > KeptEntryBytes ? to : to - 1);
+            if (_evictsApplied)
+                _tailCache.EvictThrough(_tailCache.Contains(to) && _tailCache[to].Record.Length > MaxCachedEntryBytes ? to : to - 1);
         }
     }
 
     /// <summary>
     /// Reports an unknown outcome for all pending writes, including any appended later. Called when the group stops applying entries.
     /// </summary>
-    public void Abandon(string reason)
+    public void AbandonProposals(string reason)
     {
         lock (_gate)
-            _abandoned = reason;
+            _applyStoppedReason = reason;
         foreach (ProposedEntry entry in TakeProposals())
-            entry.Waiters.Lost(reason);
+            entry.Waiters.OnOutcomeUnknown(reason);
     }
 
     /// <summary>
     /// Removes and returns the proposals that have not been applied, so that their callers can be told that the outcome is unknown.
     /// </summary>
-    /// <param name="uncommitted">If true, takes only the proposals that are not committed yet.</param>
-    public List<ProposedEntry> TakeProposals(bool uncommitted = false)
+    /// <param name="uncommittedOnly">If true, takes only the proposals that are not committed yet.</param>
+    public List<ProposedEntry> TakeProposals(bool uncommittedOnly = false)
     {
-        List<ProposedEntry> taken = [];
+        List<ProposedEntry> proposals = [];
         lock (_gate)
         {
-            for (long index = uncommitted ? Math.Max(_tail.First, _commit + 1) : _tail.First; index <= _tail.Last; index++)
+            for (long index = uncommittedOnly ? Math.Max(_tailCache.FirstIndex, _commitIndex + 1) : _tailCache.FirstIndex;
+                index <= _tailCache.LastIndex; index++)
             {
-                if (_tail[index].Proposal is not { } proposal)
+                if (_tailCache[index].Proposal is not { } proposal)
                     continue;
-                taken.Add(proposal);
-                _tail.ForgetProposal(index);
+                proposals.Add(proposal);
+                _tailCache.DetachProposal(index);
             }
         }
 
-        return taken;
+        return proposals;
     }
 
     /// <summary>
@@ -224,48 +224,49 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     /// Deletes the log entries whose effects the table has flushed to disk. Keeps the newest <paramref name="retainBytes"/> bytes of those
     /// entries, so that lagging followers can catch up without a snapshot. Completes when the deletion is synced.
     /// </summary>
-    /// <param name="flushed">
+    /// <param name="flushedIndex">
     /// The index of the last entry that the table has flushed. The caller must read it from the table's files, because a value that is too
     /// high would lose entries permanently.
     /// </param>
-    public Task CompactAsync(long flushed, long retainBytes)
+    public Task CompactAsync(long flushedIndex, long retainBytes)
     {
         lock (_gate)
         {
-            if (flushed > _commit)
-                throw new InvalidOperationException($"Group {group}: compacting up to {flushed} would pass the commit index {_commit}.");
-            long through = _sizes.IndexLeaving(retainBytes, flushed);
-            if (through <= _hard.SnapshotIndex)
+            if (flushedIndex > _commitIndex)
+                throw new InvalidOperationException(
+                    $"Group {group}: compacting up to {flushedIndex} would pass the commit index {_commitIndex}.");
+            long compactIndex = _sizes.FindCompactIndex(retainBytes, flushedIndex);
+            if (compactIndex <= _hardState.SnapshotIndex)
                 return Task.CompletedTask;
-            long from = _hard.SnapshotIndex + 1;
-            _hard = _hard with { SnapshotIndex = through, SnapshotTerm = TermAtCore(through) };
-            SetFirstMembers(through, MembersAtCore(through));
-            _tail.DropThrough(through);
-            _sizes.Compact(through);
-            return store.Enqueue(LogOp.Delete(group, from, through), LogOp.Put(group, _hard));
+            long from = _hardState.SnapshotIndex + 1;
+            _hardState = _hardState with { SnapshotIndex = compactIndex, SnapshotTerm = TermAtCore(compactIndex) };
+            SetSnapshotMembers(compactIndex, MembersAtCore(compactIndex));
+            _tailCache.EvictThrough(compactIndex);
+            _sizes.Compact(compactIndex);
+            return store.Enqueue(LogOp.Delete(group, from, compactIndex), LogOp.Put(group, _hardState));
         }
     }
 
-    private long Advance(long end, long term, out List<ProposedEntry>? committed)
+    private long CommitThrough(long end, long term, out List<ProposedEntry>? committed)
     {
         committed = null;
         lock (_gate)
         {
             // A new leader may have replaced the entry while we waited for its sync.
-            if (end > _last || TermAtCore(end) != term)
+            if (end > _lastIndex || TermAtCore(end) != term)
                 return 0;
-            long count = end - _commit;
+            long count = end - _commitIndex;
             if (count <= 0)
                 return 0;
-            for (long index = Math.Max(_commit + 1, _tail.First); index <= end; index++)
+            for (long index = Math.Max(_commitIndex + 1, _tailCache.FirstIndex); index <= end; index++)
             {
-                if (_tail[index].Proposal is { } proposal)
+                if (_tailCache[index].Proposal is { } proposal)
                     (committed ??= []).Add(proposal);
             }
 
-            Trace?.Committed(group, end);
-            Volatile.Write(ref _commit, end);
-            Evict();
+            Trace?.RecordCommitted(group, end);
+            Volatile.Write(ref _commitIndex, end);
+            EvictCachedEntries();
             return count;
         }
     }
@@ -274,24 +275,26 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     /// Evicts the oldest committed entries until the cache fits its size limit. Stops early at an entry whose proposer is still waiting for
     /// the result. There are only a few such entries.
     /// </summary>
-    private void Evict()
+    private void EvictCachedEntries()
     {
-        while (_tail.Bytes > store.Options.TailCacheBytes && _tail.First <= _commit && _tail[_tail.First].Proposal is null)
-            _tail.DropFirst();
+        while (_tailCache.Bytes > store.Options.TailCacheBytes && _tailCache.FirstIndex <= _commitIndex
+            && _tailCache[_tailCache.FirstIndex].Proposal is null)
+            _tailCache.EvictFirst();
     }
 
-    private Task DurableAtCore(long index) => _tail.Contains(index) ? _tail[index].Durable : Task.CompletedTask;
+    private Task GetSyncTaskCore(long index) => _tailCache.Contains(index) ? _tailCache[index].SyncTask : Task.CompletedTask;
 
     private long TermAtCore(long index)
     {
-        Debug.Assert(index >= _hard.SnapshotIndex && index <= _last, "The term of an entry that is not in the log was asked for.");
-        if (index == _hard.SnapshotIndex)
-            return _hard.SnapshotTerm;
-        return _tail.Contains(index) ? _tail[index].Term : LogRecord.Term(store.ReadEntry(group, index));
+        Debug.Assert(
+            index >= _hardState.SnapshotIndex && index <= _lastIndex, "The term of an entry that is not in the log was asked for.");
+        if (index == _hardState.SnapshotIndex)
+            return _hardState.SnapshotTerm;
+        return _tailCache.Contains(index) ? _tailCache[index].Term : LogRecord.ReadTerm(store.ReadEntry(group, index));
     }
 }
 
 /// <summary>The first, last and commit index of a group's Raft log, and its size.</summary>
-/// <param name="First">Index of the first entry that is not compacted.</param>
+/// <param name="FirstIndex">Index of the first entry that is not compacted.</param>
 /// <param name="Bytes">Size of the log's entries, accurate to about 64 KiB.</param>
-internal readonly record struct LogBounds(long First, long Last, long Commit, long Bytes);
+internal readonly record struct LogBounds(long FirstIndex, long LastIndex, long CommitIndex, long Bytes);

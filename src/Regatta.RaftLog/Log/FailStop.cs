@@ -7,16 +7,16 @@ namespace Regatta.RaftLog.Log;
 internal sealed class FailStop : IDisposable
 {
     private readonly TaskCompletionSource<string> _failure = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly CancellationTokenSource _stop = new();
+    private readonly CancellationTokenSource _cancellation = new();
     private volatile string? _cause;
 
-    public FailStop() => Token = _stop.Token;
+    public FailStop() => FailureToken = _cancellation.Token;
 
     /// <summary>Completes with an error message for the operator when the node fails. Never completes on a healthy node.</summary>
     public Task<string> Failure => _failure.Task;
 
     /// <summary>A token that is cancelled when the node fails. Use it to abort waits that would otherwise hang forever.</summary>
-    public CancellationToken Token { get; }
+    public CancellationToken FailureToken { get; }
 
     /// <summary>The failure's description, or null if there was none. Cheap enough to check before every write.</summary>
     public string? Cause => _cause;
@@ -37,17 +37,17 @@ internal sealed class FailStop : IDisposable
 
     public void Dispose()
     {
-        lock (_stop)
-            _stop.Dispose();
+        lock (_cancellation)
+            _cancellation.Dispose();
     }
 
     private void Cancel()
     {
-        lock (_stop)
+        lock (_cancellation)
         {
             try
             {
-                _stop.Cancel();
+                _cancellation.Cancel();
             }
             catch (ObjectDisposedException)
             {

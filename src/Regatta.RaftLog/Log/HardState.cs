@@ -17,18 +17,18 @@ namespace Regatta.RaftLog.Log;
 internal readonly record struct HardState(long Term, long Vote, long SnapshotIndex, long SnapshotTerm)
 {
     private const byte Format = 2;
-    private const int FormatAt = sizeof(ulong);
-    private const int TermAt = FormatAt + 1;
-    private const int SnapshotIndexAt = TermAt + sizeof(long);
-    private const int SnapshotTermAt = SnapshotIndexAt + sizeof(long);
-    private const int StateAt = SnapshotTermAt + sizeof(long);
-    private const int VoteAt = StateAt + 16;
-    private const int Length = VoteAt + sizeof(long);
+    private const int FormatOffset = sizeof(ulong);
+    private const int TermOffset = FormatOffset + 1;
+    private const int SnapshotIndexOffset = TermOffset + sizeof(long);
+    private const int SnapshotTermOffset = SnapshotIndexOffset + sizeof(long);
+    private const int TableCopyIdOffset = SnapshotTermOffset + sizeof(long);
+    private const int VoteOffset = TableCopyIdOffset + 16;
+    private const int FixedBytes = VoteOffset + sizeof(long);
 
     /// <summary>
-    /// The id of the database directory that the table currently uses. See <see cref="Storage.DataDirectory.TableStates"/>.
+    /// The id of the database directory that the table currently uses. See <see cref="Storage.DataDirectory.TableCopyStore"/>.
     /// </summary>
-    public UInt128 State { get; init; }
+    public UInt128 TableCopyId { get; init; }
 
     /// <summary>
     /// The encoded <see cref="GroupMembers"/> as of the snapshot index. Null if the members are the site's original nodes.
@@ -37,15 +37,15 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
 
     public byte[] Encode(long group)
     {
-        byte[] record = new byte[Length + (Members?.Length ?? 0)];
-        record[FormatAt] = Format;
-        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermAt), Term);
-        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotIndexAt), SnapshotIndex);
-        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotTermAt), SnapshotTerm);
-        BinaryPrimitives.WriteUInt128LittleEndian(record.AsSpan(StateAt), State);
-        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(VoteAt), Vote);
-        Members?.CopyTo(record, Length);
-        LogRecord.Seal(record, group, LogKey.HardState);
+        byte[] record = new byte[FixedBytes + (Members?.Length ?? 0)];
+        record[FormatOffset] = Format;
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermOffset), Term);
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotIndexOffset), SnapshotIndex);
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(SnapshotTermOffset), SnapshotTerm);
+        BinaryPrimitives.WriteUInt128LittleEndian(record.AsSpan(TableCopyIdOffset), TableCopyId);
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(VoteOffset), Vote);
+        Members?.CopyTo(record, FixedBytes);
+        LogRecord.WriteChecksum(record, group, LogKey.HardStateIndex);
         return record;
     }
 
@@ -53,21 +53,21 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
     public static string? Decode(ReadOnlySpan<byte> record, long group, out HardState state)
     {
         state = default;
-        if (record.Length <= FormatAt
-            || BinaryPrimitives.ReadUInt64LittleEndian(record) != LogRecord.Checksum(record, group, LogKey.HardState))
+        if (record.Length <= FormatOffset
+            || BinaryPrimitives.ReadUInt64LittleEndian(record) != LogRecord.ComputeChecksum(record, group, LogKey.HardStateIndex))
             return "its checksum does not match";
-        if (record[FormatAt] != Format)
-            return $"its format {record[FormatAt]} is not known to this version";
-        if (record.Length < Length)
+        if (record[FormatOffset] != Format)
+            return $"its format {record[FormatOffset]} is not known to this version";
+        if (record.Length < FixedBytes)
             return "its length is wrong";
         state = new HardState(
-            BinaryPrimitives.ReadInt64LittleEndian(record[TermAt..]),
-            BinaryPrimitives.ReadInt64LittleEndian(record[VoteAt..]),
-            BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotIndexAt..]),
-            BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotTermAt..]))
+            BinaryPrimitives.ReadInt64LittleEndian(record[TermOffset..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[VoteOffset..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotIndexOffset..]),
+            BinaryPrimitives.ReadInt64LittleEndian(record[SnapshotTermOffset..]))
         {
-            State = BinaryPrimitives.ReadUInt128LittleEndian(record[StateAt..]),
-            Members = record.Length > Length ? record[Length..].ToArray() : null,
+            TableCopyId = BinaryPrimitives.ReadUInt128LittleEndian(record[TableCopyIdOffset..]),
+            Members = record.Length > FixedBytes ? record[FixedBytes..].ToArray() : null,
         };
         return null;
     }

@@ -10,13 +10,13 @@ internal static class LogKey
 {
     public const int Bytes = 16;
 
-    public const long HardState = 0;
+    public const long HardStateIndex = 0;
 
     /// <summary>
     /// A reserved id that no Raft group uses. The single record under this id stores the number of synced write batches (group commits).
-    /// See <see cref="SyncCounter"/>.
+    /// See <see cref="SyncCountFile"/>.
     /// </summary>
-    public const long GroupCommits = 0;
+    public const long SyncCounterGroup = 0;
 
     public static void Write(Span<byte> key, long group, long index)
     {
@@ -31,7 +31,7 @@ internal static class LogKey
         return key;
     }
 
-    public static long Group(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key);
+    public static long ReadGroup(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key);
 
-    public static long Index(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[8..]);
+    public static long ReadIndex(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[8..]);
 }

@@ -9,7 +9,7 @@ internal readonly struct LogOp
     {
         Group = group;
         Index = index;
-        End = end;
+        DeleteEndIndex = end;
         Record = record;
     }
 
@@ -19,14 +19,14 @@ internal readonly struct LogOp
     public long Index { get; }
 
     /// <summary>For a deletion, the exclusive end of the index range.</summary>
-    public long End { get; }
+    public long DeleteEndIndex { get; }
 
     /// <summary>The record to write, including its checksum. Null if the operation is a deletion.</summary>
     public byte[]? Record { get; }
 
     public static LogOp Put(long group, long index, byte[] record) => new(group, index, 0, record);
 
-    public static LogOp Put(long group, HardState state) => new(group, LogKey.HardState, 0, state.Encode(group));
+    public static LogOp Put(long group, HardState state) => new(group, LogKey.HardStateIndex, 0, state.Encode(group));
 
     /// <summary>
     /// Creates an operation that deletes a group's records from index <paramref name="from"/> to <paramref name="to"/>, inclusive.

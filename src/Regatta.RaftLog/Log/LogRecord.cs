@@ -10,7 +10,7 @@ namespace Regatta.RaftLog.Log;
 /// </remarks>
 internal static class LogRecord
 {
-    public const int HeaderBytes = FlagsAt + 1 + sizeof(long);
+    public const int HeaderBytes = FlagsOffset + 1 + sizeof(long);
 
     private const byte Format = 1;
     private const byte ConfigurationFlag = 1;
@@ -20,104 +20,103 @@ internal static class LogRecord
     /// commands.
     /// </summary>
     private const byte MembersFlag = 2;
-    private const int FormatAt = sizeof(ulong);
-    private const int FlagsAt = FormatAt + 1;
-    private const int TermAt = FlagsAt + 1;
+    private const int FormatOffset = sizeof(ulong);
+    private const int FlagsOffset = FormatOffset + 1;
+    private const int TermOffset = FlagsOffset + 1;
 
     /// <summary>
-    /// Creates a record with its checksum unset. The checksum covers the index, so <see cref="Seal"/> sets it once the index is known.
+    /// Creates a record with its checksum unset. The checksum covers the index, so <see cref="WriteChecksum"/> sets it once the index is
+    /// known.
     /// </summary>
-    public static byte[] New(long term, bool isConfiguration, ReadOnlySpan<byte> payload)
+    public static byte[] Create(long term, bool isConfiguration, ReadOnlySpan<byte> payload)
     {
         byte[] record = GC.AllocateUninitializedArray<byte>(HeaderBytes + payload.Length);
-        record[FormatAt] = Format;
-        record[FlagsAt] = isConfiguration ? ConfigurationFlag : (byte)0;
-        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermAt), term);
+        record[FormatOffset] = Format;
+        record[FlagsOffset] = isConfiguration ? ConfigurationFlag : (byte)0;
+        BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(TermOffset), term);
         payload.CopyTo(record.AsSpan(HeaderBytes));
         return record;
     }
 
-    /// <summary>Creates the record for a membership change.</summary>
-    public static byte[] New(long term, GroupMembers members)
+    public static byte[] Create(long term, GroupMembers members)
     {
-        byte[] record = New(term, isConfiguration: true, members.Encode());
-        record[FlagsAt] |= MembersFlag;
+        byte[] record = Create(term, isConfiguration: true, members.Encode());
+        record[FlagsOffset] |= MembersFlag;
         return record;
     }
 
-    /// <summary>Decodes a record's membership change. Returns null for any other kind of entry.</summary>
-    public static GroupMembers? Members(byte[] record) =>
-        (record[FlagsAt] & MembersFlag) != 0 ? GroupMembers.Decode(Payload(record)) : null;
+    public static GroupMembers? ReadMembers(byte[] record) =>
+        (record[FlagsOffset] & MembersFlag) != 0 ? GroupMembers.Decode(GetPayload(record)) : null;
 
-    public static void Seal(Span<byte> record, long group, long index) =>
-        BinaryPrimitives.WriteUInt64LittleEndian(record, Checksum(record, group, index));
+    public static void WriteChecksum(Span<byte> record, long group, long index) =>
+        BinaryPrimitives.WriteUInt64LittleEndian(record, ComputeChecksum(record, group, index));
 
-    /// <summary>Validates a record. Returns null if it is intact, otherwise a description of the damage.</summary>
-    public static string? Fault(ReadOnlySpan<byte> record, long group, long index)
+    public static string? FindDamage(ReadOnlySpan<byte> record, long group, long index)
     {
-        if (record.Length < sizeof(ulong) || BinaryPrimitives.ReadUInt64LittleEndian(record) != Checksum(record, group, index))
+        if (record.Length < sizeof(ulong) || BinaryPrimitives.ReadUInt64LittleEndian(record) != ComputeChecksum(record, group, index))
             return "its checksum does not match";
         if (record.Length < HeaderBytes)
             return "it is too short";
-        return record[FormatAt] == Format ? null : $"its format {record[FormatAt]} is not known to this version";
+        return record[FormatOffset] == Format ? null : $"its format {record[FormatOffset]} is not known to this version";
     }
 
-    public static long Term(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadInt64LittleEndian(record[TermAt..]);
+    public static long ReadTerm(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadInt64LittleEndian(record[TermOffset..]);
 
-    /// <summary>Returns the checksum that is stored in a record.</summary>
-    public static ulong ChecksumOf(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadUInt64LittleEndian(record);
+    public static ulong ReadChecksum(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadUInt64LittleEndian(record);
 
-    public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsAt] & ConfigurationFlag) != 0;
+    public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsOffset] & ConfigurationFlag) != 0;
 
     /// <summary>
     /// Returns the part of a record that is sent to other nodes: everything but the checksum, which the receiver computes itself.
     /// </summary>
-    public static ReadOnlyMemory<byte> Content(byte[] record) => record.AsMemory(FormatAt);
+    public static ReadOnlyMemory<byte> GetWireContent(byte[] record) => record.AsMemory(FormatOffset);
 
     /// <summary>
-    /// Rebuilds a record from the output of <see cref="Content"/>. Its checksum stays unset until <see cref="Seal"/> is called.
+    /// Rebuilds a record from the output of <see cref="GetWireContent"/>. Its checksum stays unset until <see cref="WriteChecksum"/> is
+    /// called.
     /// </summary>
     /// <returns>Null if the bytes are not a valid entry of the given term.</returns>
-    public static byte[]? FromContent(long term, ReadOnlySpan<byte> content)
+    public static byte[]? FromWireContent(long term, ReadOnlySpan<byte> content)
     {
-        if (content.Length < HeaderBytes - FormatAt || !HasKnownFormat(content) || TermWithoutChecksum(content) != term
-            || ((content[FlagsAt - FormatAt] & MembersFlag) != 0 && !GroupMembers.IsKnown(content[(HeaderBytes - FormatAt)..])))
+        if (content.Length < HeaderBytes - FormatOffset || !HasKnownFormat(content) || TermWithoutChecksum(content) != term
+            || ((content[FlagsOffset - FormatOffset] & MembersFlag) != 0
+                && !GroupMembers.HasKnownFormat(content[(HeaderBytes - FormatOffset)..])))
             return null;
-        byte[] record = GC.AllocateUninitializedArray<byte>(FormatAt + content.Length);
-        content.CopyTo(record.AsSpan(FormatAt));
+        byte[] record = GC.AllocateUninitializedArray<byte>(FormatOffset + content.Length);
+        content.CopyTo(record.AsSpan(FormatOffset));
         return record;
     }
 
-    /// <summary>The size of a record as sent to another node, which excludes the checksum.</summary>
-    public static int BytesWithoutChecksum(int payload) => HeaderBytes - FormatAt + payload;
+    public static int BytesWithoutChecksum(int payloadBytes) => HeaderBytes - FormatOffset + payloadBytes;
 
-    public static ReadOnlySpan<byte> WithoutChecksum(ReadOnlySpan<byte> record) => record[FormatAt..];
+    public static ReadOnlySpan<byte> WithoutChecksum(ReadOnlySpan<byte> record) => record[FormatOffset..];
 
     public static void WriteWithoutChecksum(Span<byte> target, long term, bool isConfiguration, ReadOnlySpan<byte> payload)
     {
         target[0] = Format;
-        target[FlagsAt - FormatAt] = isConfiguration ? ConfigurationFlag : (byte)0;
-        BinaryPrimitives.WriteInt64LittleEndian(target[(TermAt - FormatAt)..], term);
-        payload.CopyTo(target[(HeaderBytes - FormatAt)..]);
+        target[FlagsOffset - FormatOffset] = isConfiguration ? ConfigurationFlag : (byte)0;
+        BinaryPrimitives.WriteInt64LittleEndian(target[(TermOffset - FormatOffset)..], term);
+        payload.CopyTo(target[(HeaderBytes - FormatOffset)..]);
     }
 
     public static bool HasKnownFormat(ReadOnlySpan<byte> withoutChecksum) => withoutChecksum[0] == Format;
 
     public static long TermWithoutChecksum(ReadOnlySpan<byte> record) =>
-        BinaryPrimitives.ReadInt64LittleEndian(record[(TermAt - FormatAt)..]);
+        BinaryPrimitives.ReadInt64LittleEndian(record[(TermOffset - FormatOffset)..]);
 
-    public static bool IsConfigurationWithoutChecksum(ReadOnlySpan<byte> record) => (record[FlagsAt - FormatAt] & ConfigurationFlag) != 0;
+    public static bool IsConfigurationWithoutChecksum(ReadOnlySpan<byte> record) =>
+        (record[FlagsOffset - FormatOffset] & ConfigurationFlag) != 0;
 
-    public static ReadOnlyMemory<byte> Payload(byte[] record) => record.AsMemory(HeaderBytes);
+    public static ReadOnlyMemory<byte> GetPayload(byte[] record) => record.AsMemory(HeaderBytes);
 
     /// <summary>
     /// Computes the XXH3 checksum of an entry or a hard state record. It covers the record's key and all bytes after the checksum field.
     /// </summary>
-    public static ulong Checksum(ReadOnlySpan<byte> record, long group, long index)
+    public static ulong ComputeChecksum(ReadOnlySpan<byte> record, long group, long index)
     {
-        Span<byte> bound = stackalloc byte[LogKey.Bytes + sizeof(ulong)];
-        LogKey.Write(bound, group, index);
-        BinaryPrimitives.WriteUInt64LittleEndian(bound[LogKey.Bytes..], XxHash3.HashToUInt64(record[sizeof(ulong)..]));
-        return XxHash3.HashToUInt64(bound);
+        Span<byte> keyAndHash = stackalloc byte[LogKey.Bytes + sizeof(ulong)];
+        LogKey.Write(keyAndHash, group, index);
+        BinaryPrimitives.WriteUInt64LittleEndian(keyAndHash[LogKey.Bytes..], XxHash3.HashToUInt64(record[sizeof(ulong)..]));
+        return XxHash3.HashToUInt64(keyAndHash);
     }
 }

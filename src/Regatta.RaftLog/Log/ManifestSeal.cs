@@ -9,7 +9,7 @@ namespace Regatta.RaftLog.Log;
 /// <summary>Detects damage to the log's CURRENT and MANIFEST before RocksDB opens the database.</summary>
 /// <remarks>
 /// RocksDB mistakes a truncated MANIFEST for an interrupted write, and deletes the SST files that it no longer lists. If the write-ahead
-/// log is intact, <see cref="SyncCounter"/> misses that. So the file OPENED has the name, length and hash that the MANIFEST had when the
+/// log is intact, <see cref="SyncCountFile"/> misses that. So the file OPENED has the name, length and hash that the MANIFEST had when the
 /// database was last opened. RocksDB itself notices the loss of later records, because it tracks its write-ahead logs.
 /// </remarks>
 internal static class ManifestSeal
@@ -19,14 +19,14 @@ internal static class ManifestSeal
     /// <summary>Seals the current MANIFEST. Call it after the database is opened, and before the first write.</summary>
     public static void Write(string directory)
     {
-        string name = CurrentName(directory);
+        string name = ReadManifestName(directory);
         string path = Path.Combine(directory, name);
         using FileStream file = new(path, FileMode.Open, FileAccess.Read | FileSystem.SyncAccess, FileShare.ReadWrite | FileShare.Delete);
         byte[] bytes = new byte[file.Length];
         file.ReadExactly(bytes);
         // A compaction may just have appended a record, which a power loss could otherwise remove.
         DurableFile.Sync(file.SafeFileHandle, path);
-        SealedFile.Write(Path.Combine(directory, FileName), Encoding.UTF8.GetBytes(Describe(name, bytes)));
+        ChecksummedFile.Write(Path.Combine(directory, FileName), Encoding.UTF8.GetBytes(FormatSeal(name, bytes)));
     }
 
     /// <returns>What is damaged, or null.</returns>
@@ -39,20 +39,20 @@ internal static class ManifestSeal
             return hasData ? $"the file '{CurrentPath(directory)}' is missing" : null;
         }
 
-        string seal = Encoding.UTF8.GetString(SealedFile.TryRead(Path.Combine(directory, FileName)) ?? []);
-        if (seal.Split(' ') is not [var name, var length, _] || name != CurrentName(directory))
+        string seal = Encoding.UTF8.GetString(ChecksummedFile.TryRead(Path.Combine(directory, FileName)) ?? []);
+        if (seal.Split(' ') is not [var name, var length, _] || name != ReadManifestName(directory))
             return null;
         string manifest = Path.Combine(directory, name);
         byte[] bytes = File.Exists(manifest) ? File.ReadAllBytes(manifest) : [];
-        return seal == Describe(name, bytes.AsSpan(0, Math.Min(bytes.Length, int.Parse(length, CultureInfo.InvariantCulture))))
+        return seal == FormatSeal(name, bytes.AsSpan(0, Math.Min(bytes.Length, int.Parse(length, CultureInfo.InvariantCulture))))
             ? null
             : $"the file '{manifest}' is missing, truncated or changed";
     }
 
     private static string CurrentPath(string directory) => Path.Combine(directory, "CURRENT");
 
-    private static string CurrentName(string directory) => File.ReadAllText(CurrentPath(directory)).TrimStart('/').TrimEnd('\n');
+    private static string ReadManifestName(string directory) => File.ReadAllText(CurrentPath(directory)).TrimStart('/').TrimEnd('\n');
 
-    private static string Describe(string name, ReadOnlySpan<byte> bytes) =>
+    private static string FormatSeal(string name, ReadOnlySpan<byte> bytes) =>
         string.Create(CultureInfo.InvariantCulture, $"{name} {bytes.Length} {XxHash3.HashToUInt64(bytes):x}");
 }

@@ -8,7 +8,6 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 internal sealed class ProposedEntry(IProposalWaiters waiters)
 {
-    /// <summary>The callers to notify when the entry is committed, applied or lost.</summary>
     public IProposalWaiters Waiters => waiters;
 
     /// <summary>
@@ -21,25 +20,24 @@ internal sealed class ProposedEntry(IProposalWaiters waiters)
 /// Reports the outcome of a proposed entry to the callers whose writes it contains. The methods can be called from any thread. The log
 /// holds no locks when it calls them.
 /// </summary>
-internal interface IProposalWaiters : ICommandResults
+internal interface IProposalWaiters : ICommandResultSink
 {
     /// <summary>Completes when every caller has been given a result or an error.</summary>
-    Task Settled { get; }
+    Task Completion { get; }
 
-    /// <summary>Allows the next batch of writes to be built into an entry and proposed.</summary>
-    void FreeSlot();
+    void AllowNextEntry();
 
     /// <summary>Called when the entry is committed but not yet applied. The next entry can now be proposed.</summary>
-    void Committed();
+    void OnCommitted();
 
     /// <summary>Called when the entry has been applied and its changes are visible to readers.</summary>
-    void Applied();
+    void OnApplied();
 
     /// <summary>
     /// Tells the callers that their writes may or may not be applied. Called when another leader replaces the entry, or when this node
     /// cannot determine the entry's outcome.
     /// </summary>
-    void Lost(string reason);
+    void OnOutcomeUnknown(string reason);
 
     /// <summary>Fails all callers that are still waiting. Does nothing if the entry's outcome was reported before.</summary>
     void Fail(GroupFailure failure, string reason);

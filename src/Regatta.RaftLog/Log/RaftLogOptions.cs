@@ -5,7 +5,7 @@ public sealed record RaftLogOptions
 {
     /// <summary>
     /// The size of one write buffer (memtable) in bytes. Its memory is allocated as it fills. If flushes lag, up to
-    /// <see cref="WriteBuffers"/> buffers exist at once.
+    /// <see cref="MaxWriteBuffers"/> buffers exist at once.
     /// </summary>
     /// <remarks>
     /// In a three-node site, 64 MiB was no faster than the default and used 15 to 30 MB more memory per node (decision 0006).
@@ -13,7 +13,7 @@ public sealed record RaftLogOptions
     public long WriteBufferBytes { get; init; } = 16L << 20;
 
     /// <summary>The maximum number of write buffers, including full ones that are waiting to be flushed. At least 2.</summary>
-    public int WriteBuffers { get; init; } = 4;
+    public int MaxWriteBuffers { get; init; } = 4;
 
     /// <summary>RocksDB flushes when its write-ahead log reaches this many bytes. This limits the recovery time after a crash.</summary>
     public long MaxTotalWalBytes { get; init; } = 512L << 20;
@@ -25,7 +25,7 @@ public sealed record RaftLogOptions
     public long BlockCacheBytes { get; init; } = 8L << 20;
 
     /// <summary>The maximum number of files that RocksDB keeps open. Must be at least 20.</summary>
-    public int OpenFiles { get; init; } = 256;
+    public int MaxOpenFiles { get; init; } = 256;
 
     /// <summary>
     /// The maximum total size of unsynced entries across all groups, in bytes. At this limit, new proposals wait in their group's queue.

@@ -11,38 +11,38 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 internal sealed class RaftLogStore : IDisposable
 {
-    private const string Advice =
+    private const string RecoveryAdvice =
         "Nothing was changed. If peers or an upstream have the data, empty the data directory except for join/, and start the node. "
             + "Otherwise promote another site, or restore a backup.";
 
     private const int VerifyStepBytes = 1 << 20;
 
-    private static readonly byte[] AfterLast = LogKey.Of(long.MaxValue, long.MaxValue);
+    private static readonly byte[] MaxKey = LogKey.Of(long.MaxValue, long.MaxValue);
 
     private readonly LogDatabase _database;
-    private readonly SyncCounter _syncCounter;
+    private readonly SyncCountFile _syncCounter;
     private readonly RaftLogWriter _writer;
 
     /// <summary>
     /// The database's reference count: one for each read in progress, and one for the store itself. <c>Dispose</c> waits for the count to
     /// reach zero, because reading a closed RocksDB crashes the process.
     /// </summary>
-    private readonly CountdownEvent _uses = new(1);
+    private readonly CountdownEvent _refCount = new(1);
     private volatile bool _isClosing;
     private volatile string? _damage;
     private bool _disposed;
 
     private RaftLogStore(
-        LogDatabase database, SyncCounter syncCounter, string directory, RaftLogOptions options, FailStop failStop,
-        Action? beforeWrite, GroupTrace? trace)
+        LogDatabase database, SyncCountFile syncCounter, string directory, RaftLogOptions options, FailStop failStop,
+        Action? beforeWrite, RaftEventTrace? trace)
     {
         _database = database;
         _syncCounter = syncCounter;
         Directory = directory;
         Options = options;
         Trace = trace;
-        Budget = new ByteBudget(options.MaxPendingBytes);
-        _writer = new RaftLogWriter(database, directory, syncCounter, Budget, failStop, beforeWrite, trace);
+        UnsyncedBytesBudget = new ByteBudget(options.MaxPendingBytes);
+        _writer = new RaftLogWriter(database, directory, syncCounter, UnsyncedBytesBudget, failStop, beforeWrite, trace);
     }
 
     public string Directory { get; }
@@ -53,43 +53,42 @@ internal sealed class RaftLogStore : IDisposable
     public string? Damage => _damage;
 
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>
-    public GroupTrace? Trace { get; }
+    public RaftEventTrace? Trace { get; }
 
-    /// <summary>The number of group commits (synced write batches) since the log was created.</summary>
-    public long GroupCommits => _syncCounter.Count;
+    public long GroupCommitCount => _syncCounter.Count;
 
     /// <summary>
     /// Limits the total size of unsynced entries. Callers reserve bytes before they create a record, and the writer releases them after the
     /// sync.
     /// </summary>
-    public ByteBudget Budget { get; }
+    public ByteBudget UnsyncedBytesBudget { get; }
 
-    /// <inheritdoc cref="RaftLogWriter.BusyTime"/>
-    public TimeSpan BusyTime => _writer.BusyTime;
+    /// <inheritdoc cref="RaftLogWriter.CurrentPassDuration"/>
+    public TimeSpan CurrentPassDuration => _writer.CurrentPassDuration;
 
-    /// <inheritdoc cref="RaftLogWriter.IsSlow"/>
-    public bool IsSlow => _writer.IsSlow;
+    /// <inheritdoc cref="RaftLogWriter.IsSyncSlow"/>
+    public bool IsSyncSlow => _writer.IsSyncSlow;
 
     /// <summary>Opens or creates the Raft log's database in the given directory, and starts its writer thread.</summary>
     /// <param name="trace">An optional trace of Raft events. The caller keeps ownership of it.</param>
     /// <exception cref="InvalidDataException">A file is damaged: a checksum does not match, or a write-ahead log is truncated.</exception>
     /// <exception cref="IOException">The files cannot be read or written.</exception>
     public static RaftLogStore Open(
-        string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite = null, GroupTrace? trace = null)
+        string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite = null, RaftEventTrace? trace = null)
     {
         System.IO.Directory.CreateDirectory(directory);
-        if ((RecordHeaders.FindDamage(directory) ?? ManifestSeal.FindDamage(directory)) is { } damage)
-            throw Damaged(directory, damage);
-        SyncCounter syncCounter = SyncCounter.Open(directory);
-        string? newest = WriteAheadLogs.Newest(directory);
+        if ((WalHeaderCheck.FindDamage(directory) ?? ManifestSeal.FindDamage(directory)) is { } damage)
+            throw DamageError(directory, damage);
+        SyncCountFile syncCounter = SyncCountFile.Open(directory);
+        string? newestWal = WalFileFinder.FindNewest(directory);
         RaftLogStore? store = null;
         try
         {
-            LogDatabase database = new(directory, options.BlockCacheBytes, Settings(options));
+            LogDatabase database = new(directory, options.BlockCacheBytes, BuildSettings(options));
             store = new RaftLogStore(database, syncCounter, directory, options, failStop, beforeWrite, trace);
-            long groupCommits = store.CheckGroupCommits(newest);
+            long groupCommits = store.VerifyGroupCommitCount(newestWal);
             ManifestSeal.Write(directory);
-            trace?.Began(groupCommits);
+            trace?.RecordStarted(groupCommits);
             store._writer.Start(groupCommits);
             return store;
         }
@@ -97,35 +96,36 @@ internal sealed class RaftLogStore : IDisposable
         {
             store?.Dispose();
             syncCounter.Dispose();
-            throw e is StorageException ? Refused(directory, e) : e;
+            throw e is StorageException ? OpenError(directory, e) : e;
         }
     }
 
-    /// <summary>Queues one group's log operations for the next sync. See <see cref="RaftLogWriter.Enqueue"/>.</summary>
     public Task Enqueue(params ReadOnlySpan<LogOp> ops) => _writer.Enqueue(ops);
 
-    /// <summary>Completes when all queued writes are synced, and thus visible to reads. See <see cref="RaftLogWriter.Settled"/>.</summary>
-    public Task Settled() => _writer.Settled();
+    /// <summary>
+    /// Completes when all queued writes are synced, and thus visible to reads. See <see cref="RaftLogWriter.WaitForSyncAsync"/>.
+    /// </summary>
+    public Task WaitForSyncAsync() => _writer.WaitForSyncAsync();
 
-    /// <inheritdoc cref="RaftLogWriter.Host"/>
-    public void Host(ConsensusLoop loop) => _writer.Host(loop);
+    /// <inheritdoc cref="RaftLogWriter.AttachLoop"/>
+    public void AttachLoop(ConsensusLoop loop) => _writer.AttachLoop(loop);
 
     /// <inheritdoc cref="RaftLogWriter.Wake"/>
-    public void Wake() => _writer.Wake();
+    public void WakeWriter() => _writer.Wake();
 
     /// <summary>Atomically deletes all records of a Raft group. Completes when the deletion is synced.</summary>
-    public Task DropAsync(long group) => Enqueue(LogOp.Delete(group, LogKey.HardState, long.MaxValue - 1));
+    public Task DropAsync(long group) => Enqueue(LogOp.Delete(group, LogKey.HardStateIndex, long.MaxValue - 1));
 
     /// <summary>Returns the ids of all Raft groups that have records in this store, in ascending order.</summary>
-    public List<long> Groups()
+    public List<long> ListGroups()
     {
         List<long> groups = [];
-        for (int known = -1; known < groups.Count;)
+        for (int previousCount = -1; previousCount < groups.Count;)
         {
-            known = groups.Count;
-            Scan("its list of groups", LogKey.Of(groups.LastOrDefault(LogKey.GroupCommits) + 1, 0), AfterLast, (key, _) =>
+            previousCount = groups.Count;
+            Scan("its list of groups", LogKey.Of(groups.LastOrDefault(LogKey.SyncCounterGroup) + 1, 0), MaxKey, (key, _) =>
             {
-                groups.Add(LogKey.Group(key));
+                groups.Add(LogKey.ReadGroup(key));
                 return false;
             });
         }
@@ -137,11 +137,11 @@ internal sealed class RaftLogStore : IDisposable
     /// <exception cref="InvalidDataException">The record is damaged.</exception>
     public HardState? ReadHardState(long group)
     {
-        byte[]? record = Get(group, LogKey.HardState);
+        byte[]? record = Get(group, LogKey.HardStateIndex);
         if (record is null)
             return null;
         if (HardState.Decode(record, group, out HardState state) is { } fault)
-            throw Record(Damaged(group, "the record of term, vote and snapshot index", fault));
+            throw RecordDamage(DamageError(group, "the record of term, vote and snapshot index", fault));
         return state;
     }
 
@@ -149,8 +149,8 @@ internal sealed class RaftLogStore : IDisposable
     /// <exception cref="InvalidDataException">The entry is missing or damaged.</exception>
     public byte[] ReadEntry(long group, long index)
     {
-        byte[] record = Get(group, index) ?? throw Damaged(group, $"entry {index}", "it is missing");
-        return Verified(record, group, index);
+        byte[] record = Get(group, index) ?? throw DamageError(group, $"entry {index}", "it is missing");
+        return VerifyRecord(record, group, index);
     }
 
     /// <summary>
@@ -160,16 +160,16 @@ internal sealed class RaftLogStore : IDisposable
     /// <exception cref="InvalidDataException">A record is damaged.</exception>
     public void Scan(long group, long from, long to, Func<long, byte[], bool> visit) => Scan(
         $"group {group}", LogKey.Of(group, from), LogKey.Of(group, to + 1),
-        (key, record) => visit(LogKey.Index(key), Verified(record.ToArray(), group, LogKey.Index(key))));
+        (key, record) => visit(LogKey.ReadIndex(key), VerifyRecord(record.ToArray(), group, LogKey.ReadIndex(key))));
 
-    /// <summary>Creates the exception for a damaged log, naming the directory, group and record.</summary>
-    public InvalidDataException Damaged(long group, string what, string fault) => Damaged(Directory, $"group {group}, {what}: {fault}");
+    public InvalidDataException DamageError(long group, string subject, string fault) =>
+        DamageError(Directory, $"group {group}, {subject}: {fault}");
 
-    public static InvalidDataException Damaged(string directory, string what) =>
-        new($"The Raft log in '{directory}' is damaged: {what}. {Advice}");
+    public static InvalidDataException DamageError(string directory, string reason) =>
+        new($"The Raft log in '{directory}' is damaged: {reason}. {RecoveryAdvice}");
 
     /// <summary>Removes the advice for operators from an error message, because the node repairs the log itself.</summary>
-    public static string WithoutAdvice(string message) => message.Replace(" " + Advice, "", StringComparison.Ordinal);
+    public static string WithoutAdvice(string message) => message.Replace(" " + RecoveryAdvice, "", StringComparison.Ordinal);
 
     /// <summary>
     /// Checks all records against their checksums. That includes deleted ones, because a compaction would fail on them. Each step reads
@@ -179,47 +179,46 @@ internal sealed class RaftLogStore : IDisposable
     /// <exception cref="StorageException">The log cannot be read for another reason.</exception>
     public IEnumerable<long> Verify()
     {
-        for (byte[]? next = LogKey.Of(LogKey.GroupCommits, 0); next is not null;)
+        for (byte[]? next = LogKey.Of(LogKey.SyncCounterGroup, 0); next is not null;)
         {
-            (byte[]? after, long bytes) = VerifyFrom(next);
-            next = after;
+            (byte[]? nextKey, long bytes) = VerifyFrom(next);
+            next = nextKey;
             yield return bytes;
         }
     }
 
-    /// <summary>Returns an error message if a background flush or compaction in RocksDB has failed, or null otherwise.</summary>
-    public string? BackgroundError()
+    public string? GetBackgroundError()
     {
-        using Use use = new(this);
-        return _database.BackgroundErrors is > 0 and var count
+        using DatabaseRef reference = new(this);
+        return _database.BackgroundErrorCount is > 0 and var count
             ? $"The database of the Raft log in '{Directory}' reports {count} background error(s); see the file LOG there."
             : null;
     }
 
     /// <summary>Reclaims the disk space that deleted entries still occupy.</summary>
-    /// <exception cref="StorageException">RocksDB failed to flush. <see cref="BackgroundError"/> also reports this failure.</exception>
+    /// <exception cref="StorageException">RocksDB failed to flush. <see cref="GetBackgroundError"/> also reports this failure.</exception>
     public void ReleaseSpace()
     {
-        using Use use = new(this);
-        _database.ReleaseSpace(LogKey.Of(LogKey.GroupCommits, 0), AfterLast);
+        using DatabaseRef reference = new(this);
+        _database.ReleaseSpace(LogKey.Of(LogKey.SyncCounterGroup, 0), MaxKey);
     }
 
     /// <summary>
     /// Rewrites the log's files to physically remove the deleted entries of a range of groups. Blocks until done. The entries can still
-    /// exist in obsolete files that have not been deleted yet. See <see cref="UnusedFiles"/>.
+    /// exist in obsolete files that have not been deleted yet. See <see cref="ListUnusedFiles"/>.
     /// </summary>
-    /// <exception cref="StorageException">The rewrite failed. <see cref="BackgroundError"/> also reports this failure.</exception>
+    /// <exception cref="StorageException">The rewrite failed. <see cref="GetBackgroundError"/> also reports this failure.</exception>
     public void RewriteFiles(long firstGroup, long lastGroup, CancellationToken cancellationToken)
     {
-        using Use use = new(this);
+        using DatabaseRef reference = new(this);
         _database.RewriteFiles(LogKey.Of(firstGroup, 0), LogKey.Of(lastGroup, long.MaxValue), cancellationToken);
     }
 
-    /// <inheritdoc cref="LogDatabase.UnusedFiles"/>
-    public HashSet<string> UnusedFiles()
+    /// <inheritdoc cref="LogDatabase.ListUnusedFiles"/>
+    public HashSet<string> ListUnusedFiles()
     {
-        using Use use = new(this);
-        return _database.UnusedFiles(Directory);
+        using DatabaseRef reference = new(this);
+        return _database.ListUnusedFiles(Directory);
     }
 
     /// <summary>
@@ -234,17 +233,17 @@ internal sealed class RaftLogStore : IDisposable
         // Stop the writer before refusing reads, because its thread also reads the log.
         _writer.Dispose();
         _isClosing = true;
-        _uses.Signal();
-        _uses.Wait();
+        _refCount.Signal();
+        _refCount.Wait();
         _database.Dispose();
         _syncCounter.Dispose();
     }
 
-    private static string[] Settings(RaftLogOptions options) =>
+    private static string[] BuildSettings(RaftLogOptions options) =>
     [
         "create_if_missing=true", "paranoid_checks=true", "compression=kNoCompression",
-        $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.WriteBuffers}",
-        $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.OpenFiles}",
+        $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.MaxWriteBuffers}",
+        $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.MaxOpenFiles}",
         // A compaction allocates each file in advance, also on a nearly full disk.
         "target_file_size_base=16M", "block_based_table_factory.block_size=32K",
         // Each group appends to its own key range. This hint lets RocksDB search for the insert position from the group's last inserted
@@ -259,12 +258,13 @@ internal sealed class RaftLogStore : IDisposable
         "track_and_verify_wals_in_manifest=true", "track_and_verify_wals=true",
     ];
 
-    private static Exception Refused(string directory, Exception cause) => cause is StorageCorruptionException
-        ? new InvalidDataException($"The Raft log in '{directory}' is damaged: {cause.Message}{InFile(directory, cause)}. {Advice}", cause)
+    private static Exception OpenError(string directory, Exception cause) => cause is StorageCorruptionException
+        ? new InvalidDataException(
+            $"The Raft log in '{directory}' is damaged: {cause.Message}{DescribeFile(directory, cause)}. {RecoveryAdvice}", cause)
         : new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
 
-    private static string InFile(string directory, Exception cause) =>
-        !cause.Message.Contains(directory, StringComparison.Ordinal) && WriteAheadLogs.GivenUp(directory) is { } path
+    private static string DescribeFile(string directory, Exception cause) =>
+        !cause.Message.Contains(directory, StringComparison.Ordinal) && WalFileFinder.FindDamaged(directory) is { } path
             ? $" in the file '{path}'"
             : "";
 
@@ -272,36 +272,36 @@ internal sealed class RaftLogStore : IDisposable
     /// Returns the number of synced write batches (group commits) in the database. Throws if it is below the count that <c>SyncCounter</c>
     /// keeps in a separate file, because that means that synced writes were lost.
     /// </summary>
-    /// <param name="newest">
+    /// <param name="newestWal">
     /// The file to name in the error: the write-ahead log that was newest before the database was opened. Null if there was none.
     /// </param>
-    private long CheckGroupCommits(string? newest)
+    private long VerifyGroupCommitCount(string? newestWal)
     {
-        byte[]? record = Get(LogKey.GroupCommits, 0);
+        byte[]? record = Get(LogKey.SyncCounterGroup, 0);
         long groupCommits = record is null ? 0 : BinaryPrimitives.ReadInt64LittleEndian(record);
         if (groupCommits >= _syncCounter.Count)
             return groupCommits;
         throw new InvalidDataException(
             $"The Raft log in '{Directory}' is damaged: it ends with sync {groupCommits}, but sync {_syncCounter.Count} was completed. "
-            + (newest is null ? "Its newest write-ahead log (*.log) is missing" : $"The end of the file '{newest}' is damaged")
-            + $". {Advice}");
+            + (newestWal is null ? "Its newest write-ahead log (*.log) is missing" : $"The end of the file '{newestWal}' is damaged")
+            + $". {RecoveryAdvice}");
     }
 
     private (byte[]? Next, long Bytes) VerifyFrom(byte[] start)
     {
-        using Use use = new(this);
+        using DatabaseRef reference = new(this);
         byte[]? next = null;
         long bytes = 0;
         try
         {
-            _database.Scan(start, AfterLast, withDeleted: true, (key, record) =>
+            _database.Scan(start, MaxKey, withDeleted: true, (key, record) =>
             {
-                (long group, long index) = (LogKey.Group(key), LogKey.Index(key));
-                string? fault = group == LogKey.GroupCommits ? null
-                    : index == LogKey.HardState ? HardState.Decode(record, group, out _)
-                    : LogRecord.Fault(record, group, index);
+                (long group, long index) = (LogKey.ReadGroup(key), LogKey.ReadIndex(key));
+                string? fault = group == LogKey.SyncCounterGroup ? null
+                    : index == LogKey.HardStateIndex ? HardState.Decode(record, group, out _)
+                    : LogRecord.FindDamage(record, group, index);
                 if (fault is not null)
-                    throw Record(Damaged(group, $"index {index}", fault));
+                    throw RecordDamage(DamageError(group, $"index {index}", fault));
                 bytes += key.Length + record.Length;
                 next = bytes < VerifyStepBytes ? null : LogKey.Of(group, index + 1);
                 return next is null;
@@ -310,11 +310,11 @@ internal sealed class RaftLogStore : IDisposable
         }
         catch (StorageCorruptionException e)
         {
-            throw Record(Damaged(Directory, e.Message));
+            throw RecordDamage(DamageError(Directory, e.Message));
         }
     }
 
-    private InvalidDataException Record(InvalidDataException error, StorageException? cause = null)
+    private InvalidDataException RecordDamage(InvalidDataException error, StorageException? cause = null)
     {
         if (cause is null or StorageCorruptionException)
             _damage ??= error.Message;
@@ -323,44 +323,45 @@ internal sealed class RaftLogStore : IDisposable
 
     private byte[]? Get(long group, long index)
     {
-        using Use use = new(this);
+        using DatabaseRef reference = new(this);
         try
         {
             return _database.Get(LogKey.Of(group, index));
         }
         catch (StorageException e)
         {
-            throw Record(Damaged(group, $"index {index}", e.Message), e);
+            throw RecordDamage(DamageError(group, $"index {index}", e.Message), e);
         }
     }
 
-    private byte[] Verified(byte[] record, long group, long index) =>
-        LogRecord.Fault(record, group, index) is { } fault ? throw Record(Damaged(group, $"entry {index}", fault)) : record;
+    private byte[] VerifyRecord(byte[] record, long group, long index) =>
+        LogRecord.FindDamage(record, group, index) is { } fault ? throw RecordDamage(DamageError(group, $"entry {index}", fault)) : record;
 
-    private void Scan(string what, byte[] start, byte[] end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
+    private void Scan(string subject, byte[] start, byte[] end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
     {
-        using Use use = new(this);
+        using DatabaseRef reference = new(this);
         try
         {
             _database.Scan(start, end, withDeleted: false, visit);
         }
         catch (StorageException e)
         {
-            throw Record(new($"The Raft log in '{Directory}' is damaged while reading {what}: {e.Message} {Advice}", e), e);
+            throw RecordDamage(
+                new($"The Raft log in '{Directory}' is damaged while reading {subject}: {e.Message} {RecoveryAdvice}", e), e);
         }
     }
 
     /// <summary>Keeps the database open until disposed.</summary>
-    private readonly ref struct Use
+    private readonly ref struct DatabaseRef
     {
-        private readonly CountdownEvent _uses;
+        private readonly CountdownEvent _refCount;
 
-        public Use(RaftLogStore store)
+        public DatabaseRef(RaftLogStore store)
         {
-            ObjectDisposedException.ThrowIf(store._isClosing || !store._uses.TryAddCount(), store);
-            _uses = store._uses;
+            ObjectDisposedException.ThrowIf(store._isClosing || !store._refCount.TryAddCount(), store);
+            _refCount = store._refCount;
         }
 
-        public void Dispose() => _uses.Signal();
+        public void Dispose() => _refCount.Signal();
     }
 }

@@ -13,46 +13,45 @@ namespace Regatta.RaftLog.Log;
 /// <param name="beforeWrite">A hook with which tests delay or fail a group commit; null in production.</param>
 /// <remarks>This thread also runs the <see cref="ConsensusLoop"/>, before and after each group commit.</remarks>
 internal sealed class RaftLogWriter(
-    LogDatabase database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
-    GroupTrace? trace) : IDisposable
+    LogDatabase database, string directory, SyncCountFile syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
+    RaftEventTrace? trace) : IDisposable
 {
     // How often an idle writer checks that the disk answers. G13 allows 30 s until a stall is reported.
-    private static readonly TimeSpan ProbeInterval = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan DiskProbeInterval = TimeSpan.FromSeconds(15);
 
     // A write can wait for three syncs, so with longer ones it misses the default deadline.
-    private static readonly TimeSpan SlowSync = TimeSpan.FromSeconds(1.5);
+    private static readonly TimeSpan SlowSyncThreshold = TimeSpan.FromSeconds(1.5);
 
     /// <summary>
     /// The writer thread sleeps on this monitor. SemaphoreSlim is avoided because it spins before it blocks (decision 0008).
     /// </summary>
     private readonly object _gate = new();
-    private List<LogOp> _ops = [];
-    private List<LogOp> _spare = [];
-    private TaskCompletionSource _groupCommit = NewGroupCommit();
-    private Task _taken = Task.CompletedTask;
+    private List<LogOp> _pendingOps = [];
+    private List<LogOp> _spareOps = [];
+    private TaskCompletionSource _nextGroupCommit = NewGroupCommit();
+    private Task _lastGroupCommit = Task.CompletedTask;
     private Exception? _failure;
-    private long _groupCommits;
-    private bool _stopping;
-    private bool _isWoken;
+    private long _groupCommitCount;
+    private bool _isStopping;
+    private bool _isWakeRequested;
     private Thread? _thread;
     private ConsensusLoop? _loop;
 
     // When the thread began its current pass, or 0 while it waits for work.
-    private long _busySince;
+    private long _passStartedAt;
     private long _syncedAt = Stopwatch.GetTimestamp();
-    private bool _wasSlow;
+    private bool _wasLastSyncSlow;
 
     /// <summary>How long the current pass of the consensus loop and its sync have taken. Zero if idle. Never blocks.</summary>
-    public TimeSpan BusyTime => Volatile.Read(ref _busySince) is not 0 and var since ? Stopwatch.GetElapsedTime(since) : TimeSpan.Zero;
+    public TimeSpan CurrentPassDuration =>
+        Volatile.Read(ref _passStartedAt) is not 0 and var since ? Stopwatch.GetElapsedTime(since) : TimeSpan.Zero;
 
     /// <summary>Whether the last two syncs each took so long that writes time out. Never blocks.</summary>
-    public bool IsSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+    public bool IsSyncSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>Starts the writer thread.</summary>
-    /// <param name="groupCommits">The number of group commits (synced write batches) that are already on disk.</param>
     public void Start(long groupCommits)
     {
-        _groupCommits = groupCommits;
+        _groupCommitCount = groupCommits;
         _thread = new Thread(Run) { IsBackground = true, Name = "raft log" };
         _thread.Start();
     }
@@ -66,14 +65,14 @@ internal sealed class RaftLogWriter(
         ArgumentOutOfRangeException.ThrowIfZero(ops.Length);
         lock (_gate)
         {
-            if (_failure is null && !_stopping)
+            if (_failure is null && !_isStopping)
             {
-                if (_ops.Count == 0)
+                if (_pendingOps.Count == 0)
                     Monitor.Pulse(_gate);
-                trace?.Wrote(ops);
+                trace?.RecordQueued(ops);
                 foreach (ref readonly LogOp op in ops)
-                    _ops.Add(op);
-                return _groupCommit.Task;
+                    _pendingOps.Add(op);
+                return _nextGroupCommit.Task;
             }
         }
 
@@ -82,14 +81,14 @@ internal sealed class RaftLogWriter(
     }
 
     /// <summary>Completes when all previously queued operations are synced, or fails with the write error.</summary>
-    public Task Settled()
+    public Task WaitForSyncAsync()
     {
         lock (_gate)
-            return _ops.Count > 0 ? _groupCommit.Task : _taken;
+            return _pendingOps.Count > 0 ? _nextGroupCommit.Task : _lastGroupCommit;
     }
 
     /// <summary>Makes the log's writer thread run the given consensus loop from now on.</summary>
-    public void Host(ConsensusLoop loop)
+    public void AttachLoop(ConsensusLoop loop)
     {
         Volatile.Write(ref _loop, loop);
         Wake();
@@ -100,7 +99,7 @@ internal sealed class RaftLogWriter(
     {
         lock (_gate)
         {
-            _isWoken = true;
+            _isWakeRequested = true;
             Monitor.Pulse(_gate);
         }
     }
@@ -110,9 +109,9 @@ internal sealed class RaftLogWriter(
     {
         lock (_gate)
         {
-            if (_stopping)
+            if (_isStopping)
                 return;
-            _stopping = true;
+            _isStopping = true;
             Monitor.Pulse(_gate);
         }
 
@@ -126,7 +125,7 @@ internal sealed class RaftLogWriter(
         long bytes = 0;
         foreach (ref readonly LogOp op in ops)
         {
-            if (op.Record is not null && op.Index != LogKey.HardState)
+            if (op.Record is not null && op.Index != LogKey.HardStateIndex)
                 bytes += op.Record.Length;
         }
 
@@ -137,14 +136,14 @@ internal sealed class RaftLogWriter(
     {
         try
         {
-            for (; WaitForWork(); Volatile.Write(ref _busySince, 0))
+            for (; WaitForWork(); Volatile.Write(ref _passStartedAt, 0))
             {
-                Volatile.Write(ref _busySince, Stopwatch.GetTimestamp());
+                Volatile.Write(ref _passStartedAt, Stopwatch.GetTimestamp());
                 ConsensusLoop? loop = Volatile.Read(ref _loop);
                 loop?.Step();
                 if (TakeGroupCommit() is not (List<LogOp> ops, TaskCompletionSource groupCommit))
                 {
-                    if (Stopwatch.GetElapsedTime(_syncedAt) >= (IsSlow ? SlowSync : ProbeInterval) && !TryProbe())
+                    if (Stopwatch.GetElapsedTime(_syncedAt) >= (IsSyncSlow ? SlowSyncThreshold : DiskProbeInterval) && !TryProbeDisk())
                         return;
                     continue;
                 }
@@ -152,7 +151,7 @@ internal sealed class RaftLogWriter(
                 if (!TryWrite(ops, groupCommit))
                     return;
                 ops.Clear();
-                loop?.Synced();
+                loop?.OnSynced();
             }
         }
         catch (Exception e)
@@ -162,7 +161,7 @@ internal sealed class RaftLogWriter(
         }
         finally
         {
-            Volatile.Read(ref _loop)?.End();
+            Volatile.Read(ref _loop)?.MarkStopped();
         }
     }
 
@@ -171,17 +170,17 @@ internal sealed class RaftLogWriter(
     private bool WaitForWork()
     {
         // Round the timeout up, because a wait of 0 ms returns at once and the thread would spin until the next tick.
-        int milliseconds = (int)Math.Ceiling((Volatile.Read(ref _loop)?.UntilTick ?? ProbeInterval / 3).TotalMilliseconds);
+        int milliseconds = (int)Math.Ceiling((Volatile.Read(ref _loop)?.TimeUntilTick ?? DiskProbeInterval / 3).TotalMilliseconds);
         lock (_gate)
         {
-            while (_ops.Count == 0 && !_stopping && !_isWoken)
+            while (_pendingOps.Count == 0 && !_isStopping && !_isWakeRequested)
             {
                 if (!Monitor.Wait(_gate, milliseconds))
                     break;
             }
 
-            _isWoken = false;
-            return _ops.Count > 0 || !_stopping;
+            _isWakeRequested = false;
+            return _pendingOps.Count > 0 || !_isStopping;
         }
     }
 
@@ -191,14 +190,14 @@ internal sealed class RaftLogWriter(
     {
         lock (_gate)
         {
-            if (_ops.Count == 0)
+            if (_pendingOps.Count == 0)
                 return null;
-            (List<LogOp> ops, TaskCompletionSource groupCommit) = (_ops, _groupCommit);
-            _ops = _spare;
-            _spare = ops;
-            _groupCommit = NewGroupCommit();
-            _taken = groupCommit.Task;
-            trace?.Taken(_groupCommits + 1);
+            (List<LogOp> ops, TaskCompletionSource groupCommit) = (_pendingOps, _nextGroupCommit);
+            _pendingOps = _spareOps;
+            _spareOps = ops;
+            _nextGroupCommit = NewGroupCommit();
+            _lastGroupCommit = groupCommit.Task;
+            trace?.RecordSyncStarted(_groupCommitCount + 1);
             return (ops, groupCommit);
         }
     }
@@ -209,15 +208,15 @@ internal sealed class RaftLogWriter(
         long bytes = BudgetedBytes(span);
         try
         {
-            int entries = Fill(span, _groupCommits + 1);
+            int entryCount = FillBatch(span, _groupCommitCount + 1);
             beforeWrite?.Invoke();
-            long started = Stopwatch.GetTimestamp();
+            long startedAt = Stopwatch.GetTimestamp();
             database.Write();
-            syncCounter.Advance(++_groupCommits);
-            trace?.Synced(_groupCommits);
-            RaftMetrics.SyncSeconds.Record(RecordSync(started).TotalSeconds);
-            RaftMetrics.Syncs.Add(1);
-            RaftMetrics.LogEntries.Add(entries);
+            syncCounter.Advance(++_groupCommitCount);
+            trace?.RecordSynced(_groupCommitCount);
+            RaftMetrics.SyncSeconds.Record(RecordSync(startedAt).TotalSeconds);
+            RaftMetrics.LogSyncs.Add(1);
+            RaftMetrics.LogEntries.Add(entryCount);
             RaftMetrics.LogBytes.Add(bytes);
         }
         catch (Exception e)
@@ -233,14 +232,14 @@ internal sealed class RaftLogWriter(
         return true;
     }
 
-    /// <summary>Makes a hung disk show in <see cref="BusyTime"/>. Syncing an unchanged file does not wear out flash.</summary>
-    private bool TryProbe()
+    /// <summary>Makes a hung disk show in <see cref="CurrentPassDuration"/>. Syncing an unchanged file does not wear out flash.</summary>
+    private bool TryProbeDisk()
     {
         try
         {
-            long started = Stopwatch.GetTimestamp();
+            long startedAt = Stopwatch.GetTimestamp();
             syncCounter.Sync();
-            RecordSync(started);
+            RecordSync(startedAt);
             return true;
         }
         catch (IOException e)
@@ -251,12 +250,12 @@ internal sealed class RaftLogWriter(
     }
 
     /// <returns>How long the sync took.</returns>
-    private TimeSpan RecordSync(long started)
+    private TimeSpan RecordSync(long startedAt)
     {
         _syncedAt = Stopwatch.GetTimestamp();
-        TimeSpan took = Stopwatch.GetElapsedTime(started, _syncedAt);
-        (IsSlow, _wasSlow) = (_wasSlow && took >= SlowSync, took >= SlowSync);
-        return took;
+        TimeSpan elapsed = Stopwatch.GetElapsedTime(startedAt, _syncedAt);
+        (IsSyncSlow, _wasLastSyncSlow) = (_wasLastSyncSlow && elapsed >= SlowSyncThreshold, elapsed >= SlowSyncThreshold);
+        return elapsed;
     }
 
     private void Fail(Exception cause, TaskCompletionSource groupCommit)
@@ -265,43 +264,43 @@ internal sealed class RaftLogWriter(
         // Trigger the fail-stop first, so that the node is already stopping when a caller sees the failure.
         failStop.Trigger(
             $"{failure.Message} Nothing was acknowledged after it. Check the disk (space, kernel log), then start the node again.");
-        long queued;
+        long queuedBytes;
         TaskCompletionSource next;
         lock (_gate)
         {
             _failure = failure;
-            next = _groupCommit;
-            queued = BudgetedBytes(CollectionsMarshal.AsSpan(_ops));
-            _ops.Clear();
+            next = _nextGroupCommit;
+            queuedBytes = BudgetedBytes(CollectionsMarshal.AsSpan(_pendingOps));
+            _pendingOps.Clear();
         }
 
-        budget.Release(queued);
+        budget.Release(queuedBytes);
         groupCommit.SetException(failure);
         next.SetException(failure);
     }
 
-    private int Fill(ReadOnlySpan<LogOp> ops, long groupCommit)
+    private int FillBatch(ReadOnlySpan<LogOp> ops, long groupCommit)
     {
         Span<byte> key = stackalloc byte[LogKey.Bytes];
         Span<byte> end = stackalloc byte[LogKey.Bytes];
-        LogKey.Write(key, LogKey.GroupCommits, 0);
+        LogKey.Write(key, LogKey.SyncCounterGroup, 0);
         BinaryPrimitives.WriteInt64LittleEndian(end, groupCommit);
         database.Put(key, end[..sizeof(long)]);
-        int entries = 0;
+        int entryCount = 0;
         foreach (ref readonly LogOp op in ops)
         {
             LogKey.Write(key, op.Group, op.Index);
             if (op.Record is not null)
             {
                 database.Put(key, op.Record);
-                entries += op.Index == LogKey.HardState ? 0 : 1;
+                entryCount += op.Index == LogKey.HardStateIndex ? 0 : 1;
                 continue;
             }
 
-            LogKey.Write(end, op.Group, op.End);
+            LogKey.Write(end, op.Group, op.DeleteEndIndex);
             database.DeleteRange(key, end);
         }
 
-        return entries;
+        return entryCount;
     }
 }

@@ -2,19 +2,19 @@ namespace Regatta.RaftLog.Log;
 
 /// <summary>A Raft log entry in memory: its encoded record, a task for its disk sync, and its proposal if this node proposed it.</summary>
 /// <param name="record">The encoded entry. See <see cref="LogRecord"/>.</param>
-/// <param name="durable">Completes when the record is synced.</param>
+/// <param name="syncTask">Completes when the record is synced.</param>
 /// <param name="proposal">The link to the callers that wait for the entry; null if none wait on this node.</param>
-internal readonly struct StoredEntry(byte[] record, Task durable, ProposedEntry? proposal)
+internal readonly struct StoredEntry(byte[] record, Task syncTask, ProposedEntry? proposal)
 {
     public byte[] Record => record;
 
-    public Task Durable => durable;
+    public Task SyncTask => syncTask;
 
     public ProposedEntry? Proposal => proposal;
 
-    public long Term => LogRecord.Term(record);
+    public long Term => LogRecord.ReadTerm(record);
 
     public bool IsConfiguration => LogRecord.IsConfiguration(record);
 
-    public ReadOnlyMemory<byte> Payload => LogRecord.Payload(record);
+    public ReadOnlyMemory<byte> Payload => LogRecord.GetPayload(record);
 }

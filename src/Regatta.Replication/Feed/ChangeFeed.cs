@@ -25,10 +25,10 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// <summary>
     /// How often the feed repeats <see cref="FeedItem.End"/> to a follower that has caught up, while there are no new changes.
     /// </summary>
-    public static readonly TimeSpan IdleInterval = TimeSpan.FromSeconds(1);
+    public static readonly TimeSpan IdleHeartbeatInterval = TimeSpan.FromSeconds(1);
 
     /// <summary>Awaited before <see cref="ReadAsync"/> loads a batch, so that the caller can reserve memory for it.</summary>
-    public Func<CancellationToken, ValueTask>? BeforeBatch { get; init; }
+    public Func<CancellationToken, ValueTask>? ReserveBatchMemory { get; init; }
 
     /// <summary>
     /// Streams the table's changes from the given position. Stops early if the follower is ahead, has diverged or needs a snapshot.
@@ -39,19 +39,19 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     public async IAsyncEnumerable<FeedItem> ReadAsync(
         FeedPosition position, bool follow, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        ArgumentOutOfRangeException.ThrowIfLessThan(position.Next, 1, nameof(position));
-        if (Refusal(position) is { } refusal)
+        ArgumentOutOfRangeException.ThrowIfLessThan(position.NextRevision, 1, nameof(position));
+        if (ValidatePosition(position) is { } refusal)
         {
             yield return refusal;
             yield break;
         }
 
-        bool isTold = false;
+        bool hasSentEnd = false;
         while (true)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (BeforeBatch is not null && position.Next <= group.Reader.Revision)
-                await BeforeBatch(cancellationToken).ConfigureAwait(false);
+            if (ReserveBatchMemory is not null && position.NextRevision <= group.Reader.Revision)
+                await ReserveBatchMemory(cancellationToken).ConfigureAwait(false);
             FeedItem? item = TryRead(ref position, batchBytes);
             if (item is null)
             {
@@ -68,9 +68,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
                 yield return item;
                 yield break;
             }
-            else if (!isTold || !await WaitAsync(position.Next, cancellationToken).ConfigureAwait(false))
+            else if (!hasSentEnd || !await TryWaitForRevisionAsync(position.NextRevision, cancellationToken).ConfigureAwait(false))
             {
-                isTold = true;
+                hasSentEnd = true;
                 yield return item;
             }
         }
@@ -78,17 +78,17 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
 
     /// <summary>
     /// Reads the feed's next item without waiting for new revisions, and advances the position past any changes that it returns. The caller
-    /// must first validate the starting position with <see cref="Refusal"/>.
+    /// must first validate the starting position with <see cref="ValidatePosition"/>.
     /// </summary>
-    /// <param name="bytes">The approximate maximum size of the changes to read, in bytes.</param>
+    /// <param name="maxBytes">The approximate maximum size of the changes to read, in bytes.</param>
     /// <returns>The item, or null if the table's store was closed during the read.</returns>
-    public FeedItem? TryRead(ref FeedPosition position, int bytes)
+    public FeedItem? TryRead(ref FeedPosition position, int maxBytes)
     {
-        IChangeReader source = group.Reader.OpenChanges(position.Next, ChangeParts.Effects);
+        IChangeReader source = group.Reader.OpenChanges(position.NextRevision, ChangeParts.Effects);
         ChangelogRead read;
         try
         {
-            read = source.Read(bytes);
+            read = source.Read(maxBytes);
         }
         catch (TableClosedException)
         {
@@ -99,14 +99,14 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             return read is ChangelogRead.Compacted ? new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft } : new FeedItem.End();
         // A follower that sends no incarnation runs Go Regatta. It cannot apply a record that skips revisions (a history break or a staged
         // release), so it needs a snapshot instead.
-        if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPrevious(record.Record.Span) is not null))
+        if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPreviousRevision(record.Record.Span) is not null))
             return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
         // Check by hash that these records continue the follower's history. This is needed on every read, because a snapshot with a
         // different history can replace our table at any time.
-        if (ChainBefore(position) is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
+        if (ChainHashBefore(position) is { } before && !ChangeCodec.ContinuesChain(before, records[0].Revision, records[0].Record))
             return new FeedItem.Diverged(incarnation);
         StoredChange last = records[^1];
-        position = position with { Next = last.Revision + 1, Chain = ChangeCodec.ReadChain(last.Record) };
+        position = position with { NextRevision = last.Revision + 1, Chain = ChangeCodec.ReadChainHash(last.Record) };
         return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.BytesLeft };
     }
 
@@ -114,35 +114,34 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// Checks whether a follower can continue from the given position, without reading any changes. Returns null if it can. Otherwise
     /// returns an item that tells the follower that it has diverged, is ahead, or needs a snapshot.
     /// </summary>
-    public FeedItem? Refusal(FeedPosition position)
+    public FeedItem? ValidatePosition(FeedPosition position)
     {
-        if (position.Incarnation is { } known && known != incarnation)
+        if (position.Incarnation is { } followerIncarnation && followerIncarnation != incarnation)
             return new FeedItem.Diverged(incarnation);
         long revision = group.Reader.Revision;
-        if (position.Next - 1 > revision)
+        if (position.NextRevision - 1 > revision)
             return new FeedItem.LeaderBehind();
         // A Go Regatta follower cannot detect a diverged history. If it has not reached the latest history break, its data might differ
         // from ours, so it needs a snapshot.
-        if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
+        if (position.Incarnation is null && position.NextRevision <= group.Reader.Break.Revision)
             return new FeedItem.UseSnapshot();
         // Compare the follower's history hash with ours now, instead of when the next record is read. If the follower is already at the
         // newest revision, there might be no next record for a long time.
-        bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
-            && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
+        bool isDivergent = ChainHashBefore(position) is { } chain && position.NextRevision > 1
+            && group.Reader.ReadChainHash(position.NextRevision - 1) is { Found: true } local && local.Chain != chain;
         return isDivergent ? new FeedItem.Diverged(incarnation) : null;
     }
 
-    private static RevisedCommand CommandOf(StoredChange record) =>
+    private static RevisionedCommand CommandOf(StoredChange record) =>
         new(record.Revision, ChangeCodec.Read(record.Record).ToCommand() with { Origin = ChangeCodec.ReadOrigin(record.Record) });
 
-    /// <summary>Waits for the table to reach the given revision. Returns false if <c>IdleInterval</c> elapses first.</summary>
-    private async Task<bool> WaitAsync(long revision, CancellationToken cancellationToken)
+    private async Task<bool> TryWaitForRevisionAsync(long revision, CancellationToken cancellationToken)
     {
-        using CancellationTokenSource limit = new(IdleInterval, time);
-        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, cancellationToken);
+        using CancellationTokenSource limit = new(IdleHeartbeatInterval, time);
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, cancellationToken);
         try
         {
-            await group.WaitForRevisionAsync(revision, either.Token).ConfigureAwait(false);
+            await group.WaitForRevisionAsync(revision, linked.Token).ConfigureAwait(false);
             return true;
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
@@ -151,6 +150,6 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         }
     }
 
-    private ChainHash? ChainBefore(FeedPosition position) =>
-        position.Incarnation is null ? null : position.Next == 1 ? ChainHash.Seed(incarnation) : position.Chain;
+    private ChainHash? ChainHashBefore(FeedPosition position) =>
+        position.Incarnation is null ? null : position.NextRevision == 1 ? ChainHash.Seed(incarnation) : position.Chain;
 }

@@ -19,7 +19,7 @@ public abstract record FeedItem
     public long BytesBehind { get; init; }
 
     /// <summary>The next changes, with one command per revision. The revisions are consecutive unless a history break skips some.</summary>
-    public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
+    public sealed record Commands(ImmutableArray<RevisionedCommand> Items) : FeedItem;
 
     /// <summary>
     /// Tells the follower that it has caught up with the changelog. If the follower asked to wait for new revisions, the stream stays open
@@ -37,15 +37,15 @@ public abstract record FeedItem
     /// The follower's table has a different history from the leader site's. Either the table was recreated, or the two sites applied
     /// different changes up to the follower's revision.
     /// </summary>
-    /// <param name="Theirs">Incarnation of the leader site's table.</param>
-    public sealed record Diverged(Incarnation Theirs) : FeedItem;
+    /// <param name="LeaderIncarnation">Incarnation of the leader site's table.</param>
+    public sealed record Diverged(Incarnation LeaderIncarnation) : FeedItem;
 }
 
 /// <summary>A replicated command together with its revision at the leader site.</summary>
 /// <param name="Command">
 /// The command to apply. A Regatta leader site sends only the original command's effects, without compares and reads.
 /// </param>
-public readonly record struct RevisedCommand(long Revision, TableCommand Command)
+public readonly record struct RevisionedCommand(long Revision, TableCommand Command)
 {
     /// <summary>The trace context of the client's write, or null if the write was not traced.</summary>
     public ActivityContext? Trace { get; init; }

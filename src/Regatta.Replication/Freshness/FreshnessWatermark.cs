@@ -15,26 +15,26 @@ public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain,
     /// <paramref name="timestamp"/>.
     /// </summary>
     /// <returns>Null if the changelog was compacted or closed during the call. The caller should try again.</returns>
-    public static FreshnessWatermark? Of(ITableReader reader, long timestamp)
+    public static FreshnessWatermark? TryCreate(ITableReader reader, long timestamp)
     {
         ArgumentNullException.ThrowIfNull(reader);
         long revision = reader.Revision;
-        return ChainAt(reader, revision) is { } chain ? new FreshnessWatermark(revision, chain, timestamp) : null;
+        return ChainHashAt(reader, revision) is { } chain ? new FreshnessWatermark(revision, chain, timestamp) : null;
     }
 
     /// <summary>
     /// Whether the given table contains this watermark's revision with the same history hash. Returns false if the table's hash at that
     /// revision cannot be read.
     /// </summary>
-    internal bool IsIn(ITableReader reader) => ChainAt(reader, Revision) == Chain;
+    internal bool IsInHistory(ITableReader reader) => ChainHashAt(reader, Revision) == Chain;
 
     // Returns the hash of the table's history at the given revision, or null if it cannot be read. Callers then ignore the watermark. That
     // is safe, because it can only make the table appear more stale than it is.
-    private static ChainHash? ChainAt(ITableReader reader, long revision)
+    private static ChainHash? ChainHashAt(ITableReader reader, long revision)
     {
         try
         {
-            return reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+            return reader.ReadChainHash(revision) is { Found: true } read ? read.Chain : null;
         }
         catch (TableClosedException)
         {

@@ -11,13 +11,13 @@ namespace Regatta.Replication.Freshness;
 public sealed class TableFreshness(ITableGroup group)
 {
     /// <summary>Used in place of a timestamp when it is not yet known how stale the table is.</summary>
-    public const long Unknown = long.MinValue;
+    public const long UnknownTimestamp = long.MinValue;
 
     /// <summary>
     /// The maximum number of watermarks that can wait for this node to reach their revision. If more arrive, every second one is dropped,
     /// which makes the reported staleness less precise for a while.
     /// </summary>
-    private const int MaxWaiting = 16;
+    private const int MaxPendingWatermarks = 16;
 
     private readonly Lock _gate = new();
 
@@ -25,52 +25,52 @@ public sealed class TableFreshness(ITableGroup group)
     /// The pending watermarks, oldest first. A watermark takes effect once this node has reached its revision and has checked that the
     /// history hashes match.
     /// </summary>
-    private readonly List<FreshnessWatermark> _waiting = [];
+    private readonly List<FreshnessWatermark> _unreachedWatermarks = [];
 
-    private long _timestamp = Unknown;
-    private long _nextRevision = long.MaxValue;
+    private long _freshAsOf = UnknownTimestamp;
+    private long _minPendingRevision = long.MaxValue;
 
     /// <summary>
-    /// The revision of the watermark that set <see cref="_timestamp"/>. If the table's revision drops below this, the table was rolled back
+    /// The revision of the watermark that set <see cref="_freshAsOf"/>. If the table's revision drops below this, the table was rolled back
     /// to an older state.
     /// </summary>
-    private long _reached;
+    private long _confirmedRevision;
 
     /// <summary>
     /// The revision of the table's latest history break. Watermarks with lower revisions are ignored, because the old leader site might
     /// have issued them while the new one was already accepting writes.
     /// </summary>
-    private long _break;
+    private long _historyBreakRevision;
 
-    private volatile bool _hasMatched;
+    private volatile bool _isHistoryVerified;
     private FreshnessWatermark? _latest;
 
     /// <summary>
-    /// The time as of which the table is known to be current on this node, or <see cref="Unknown"/>. A rollback or a history break can move
-    /// it backwards, so check it both before and after a read.
+    /// The time as of which the table is known to be current on this node, or <see cref="UnknownTimestamp"/>. A rollback or a history break
+    /// can move it backwards, so check it both before and after a read.
     /// </summary>
-    public long Timestamp
+    public long FreshAsOf
     {
         get
         {
             ITableReader reader = group.Reader;
             long revision = reader.Revision;
-            if (Volatile.Read(ref _nextRevision) <= revision || revision < Volatile.Read(ref _reached)
-                || reader.Break.Revision != Volatile.Read(ref _break))
+            if (Volatile.Read(ref _minPendingRevision) <= revision || revision < Volatile.Read(ref _confirmedRevision)
+                || reader.Break.Revision != Volatile.Read(ref _historyBreakRevision))
             {
                 lock (_gate)
-                    Settle();
+                    ApplyPending();
             }
 
-            return Volatile.Read(ref _timestamp);
+            return Volatile.Read(ref _freshAsOf);
         }
     }
 
     /// <summary>
     /// Whether a watermark has confirmed that this node's copy of the table has the same history as the leader site's. A history break
-    /// resets <c>Timestamp</c>, but not this property. It is reset only if the copy is replaced by an older one.
+    /// resets <c>FreshAsOf</c>, but not this property. It is reset only if the copy is replaced by an older one.
     /// </summary>
-    public bool HasMatched => Timestamp != Unknown || _hasMatched;
+    public bool IsHistoryVerified => FreshAsOf != UnknownTimestamp || _isHistoryVerified;
 
     /// <summary>The newest watermark from the leader site, even if this node has not reached its revision. Null if there is none.</summary>
     public FreshnessWatermark? Latest
@@ -83,20 +83,20 @@ public sealed class TableFreshness(ITableGroup group)
     }
 
     /// <summary>Adds a watermark received from the leader site. Watermarks can arrive in any order.</summary>
-    public void Observe(in FreshnessWatermark watermark)
+    public void AddRemoteWatermark(in FreshnessWatermark watermark)
     {
         lock (_gate)
         {
-            Remember(watermark);
-            if (watermark.Timestamp <= _timestamp)
+            UpdateLatest(watermark);
+            if (watermark.Timestamp <= _freshAsOf)
                 return;
-            int at = _waiting.Count;
-            while (at > 0 && _waiting[at - 1].Timestamp > watermark.Timestamp)
-                at--;
-            _waiting.Insert(at, watermark);
-            if (_waiting.Count > MaxWaiting)
-                ThinOut();
-            Settle();
+            int index = _unreachedWatermarks.Count;
+            while (index > 0 && _unreachedWatermarks[index - 1].Timestamp > watermark.Timestamp)
+                index--;
+            _unreachedWatermarks.Insert(index, watermark);
+            if (_unreachedWatermarks.Count > MaxPendingWatermarks)
+                DownsamplePending();
+            ApplyPending();
         }
     }
 
@@ -104,83 +104,83 @@ public sealed class TableFreshness(ITableGroup group)
     /// Adds a watermark that this node created from its own copy of the table. Used at the leader site. The watermark needs no
     /// verification, because the node already has its revision.
     /// </summary>
-    public void Confirm(in FreshnessWatermark own)
+    public void AddLocalWatermark(in FreshnessWatermark watermark)
     {
         lock (_gate)
         {
-            Remember(own);
-            ForgetIfOutdated(group.Reader);
-            if (own.Revision >= _break)
-                Reach(own);
+            UpdateLatest(watermark);
+            ResetIfOutdated(group.Reader);
+            if (watermark.Revision >= _historyBreakRevision)
+                AdvanceTo(watermark);
         }
     }
 
-    private void Remember(in FreshnessWatermark watermark)
+    private void UpdateLatest(in FreshnessWatermark watermark)
     {
         if (_latest is null || watermark.Timestamp > _latest.Value.Timestamp)
             _latest = watermark;
     }
 
-    private void Settle()
+    private void ApplyPending()
     {
         ITableReader reader = group.Reader;
-        ForgetIfOutdated(reader);
-        for (int i = _waiting.Count - 1; i >= 0; i--)
+        ResetIfOutdated(reader);
+        for (int i = _unreachedWatermarks.Count - 1; i >= 0; i--)
         {
-            FreshnessWatermark watermark = _waiting[i];
+            FreshnessWatermark watermark = _unreachedWatermarks[i];
             if (watermark.Revision > reader.Revision)
                 continue;
-            _waiting.RemoveAt(i);
+            _unreachedWatermarks.RemoveAt(i);
             // A watermark whose revision was compacted cannot be verified. Dropping it is fine, because a later one will follow.
-            if (watermark.Revision >= _break && watermark.IsIn(reader))
+            if (watermark.Revision >= _historyBreakRevision && watermark.IsInHistory(reader))
             {
-                Reach(watermark);
+                AdvanceTo(watermark);
                 return;
             }
         }
 
-        Rearm();
+        UpdateMinPendingRevision();
     }
 
-    private void Reach(FreshnessWatermark watermark)
+    private void AdvanceTo(FreshnessWatermark watermark)
     {
-        if (watermark.Timestamp > _timestamp)
+        if (watermark.Timestamp > _freshAsOf)
         {
-            _hasMatched = true;
-            Volatile.Write(ref _reached, watermark.Revision);
-            Volatile.Write(ref _timestamp, watermark.Timestamp);
+            _isHistoryVerified = true;
+            Volatile.Write(ref _confirmedRevision, watermark.Revision);
+            Volatile.Write(ref _freshAsOf, watermark.Timestamp);
         }
 
-        _waiting.RemoveAll(waiting => waiting.Timestamp <= watermark.Timestamp);
-        Rearm();
+        _unreachedWatermarks.RemoveAll(pending => pending.Timestamp <= watermark.Timestamp);
+        UpdateMinPendingRevision();
     }
 
     /// <summary>Resets the staleness to unknown after a history break, or if the table's state was replaced by an older one.</summary>
-    private void ForgetIfOutdated(ITableReader reader)
+    private void ResetIfOutdated(ITableReader reader)
     {
         long latestBreak = reader.Break.Revision;
-        if (reader.Revision >= _reached && latestBreak == _break)
+        if (reader.Revision >= _confirmedRevision && latestBreak == _historyBreakRevision)
             return;
-        if (reader.Revision < _reached)
-            _hasMatched = false;
-        Volatile.Write(ref _timestamp, Unknown);
-        Volatile.Write(ref _reached, 0);
-        Volatile.Write(ref _break, latestBreak);
-        if (_latest is { } latest && !_waiting.Contains(latest))
-            _waiting.Add(latest);
+        if (reader.Revision < _confirmedRevision)
+            _isHistoryVerified = false;
+        Volatile.Write(ref _freshAsOf, UnknownTimestamp);
+        Volatile.Write(ref _confirmedRevision, 0);
+        Volatile.Write(ref _historyBreakRevision, latestBreak);
+        if (_latest is { } latest && !_unreachedWatermarks.Contains(latest))
+            _unreachedWatermarks.Add(latest);
     }
 
-    private void ThinOut()
+    private void DownsamplePending()
     {
-        for (int i = _waiting.Count - 2; i > 0; i -= 2)
-            _waiting.RemoveAt(i);
+        for (int i = _unreachedWatermarks.Count - 2; i > 0; i -= 2)
+            _unreachedWatermarks.RemoveAt(i);
     }
 
-    private void Rearm()
+    private void UpdateMinPendingRevision()
     {
         long next = long.MaxValue;
-        foreach (FreshnessWatermark waiting in _waiting)
-            next = Math.Min(next, waiting.Revision);
-        Volatile.Write(ref _nextRevision, next);
+        foreach (FreshnessWatermark pending in _unreachedWatermarks)
+            next = Math.Min(next, pending.Revision);
+        Volatile.Write(ref _minPendingRevision, next);
     }
 }

@@ -11,12 +11,12 @@ public interface ISnapshotSource
     /// resumes it.
     /// </summary>
     /// <param name="table">The table's name at the leader site.</param>
-    /// <param name="leastRevision">Minimum revision of the snapshot.</param>
+    /// <param name="minRevision">Minimum revision of the snapshot.</param>
     /// <returns>The command that installs the snapshot. The caller proposes it to the table's Raft group.</returns>
     /// <exception cref="IOException">No snapshot is available now. The message says why.</exception>
     /// <exception cref="TimeoutException">The leader site did not answer.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation.</exception>
     /// <exception cref="TableClosedException">The table's group no longer runs on this node.</exception>
-    Task<InstallCommand> StageAsync(
-        ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken);
+    Task<InstallCommand> DownloadAndStageAsync(
+        ITableGroup group, string table, Incarnation incarnation, long minRevision, CancellationToken cancellationToken);
 }

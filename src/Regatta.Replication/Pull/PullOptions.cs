@@ -7,20 +7,20 @@ public sealed record PullOptions
     /// Roughly how many bytes of commands to buffer per table while a batch is being committed. The buffered commands become the next
     /// batch.
     /// </summary>
-    public long WindowBytes { get; init; } = 1 << 20;
+    public long MaxBufferedBytes { get; init; } = 1 << 20;
 
     /// <summary>
     /// The maximum number of bytes to buffer for an aborted release. Its changes are held back until the revert arrives, so that readers
     /// never see them. If they exceed this limit, the site fetches a snapshot instead.
     /// </summary>
-    public long HeldBytes { get; init; } = 4 << 20;
+    public long MaxAbortedReleaseBytes { get; init; } = 4 << 20;
 
     /// <summary>
     /// The retry delay after the first failure. It doubles with each further failure, and is randomly shortened by up to half.
     /// </summary>
-    public TimeSpan FirstWait { get; init; } = TimeSpan.FromMilliseconds(100);
+    public TimeSpan MinBackoff { get; init; } = TimeSpan.FromMilliseconds(100);
 
-    public TimeSpan LongestWait { get; init; } = TimeSpan.FromSeconds(5);
+    public TimeSpan MaxBackoff { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
     /// How long to wait before reopening a replication stream that the leader site has closed. Go Regatta closes the stream whenever it has
@@ -31,5 +31,5 @@ public sealed record PullOptions
     /// <summary>
     /// The largest gap in revision numbers to accept from the leader site. Each missing revision is filled with a no-op command.
     /// </summary>
-    public int LargestGap { get; init; } = 100_000;
+    public int MaxRevisionGap { get; init; } = 100_000;
 }

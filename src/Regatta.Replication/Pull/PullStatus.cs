@@ -37,4 +37,4 @@ public sealed record PullStatus(PullState State, string Reason, long LeaderSiteR
 /// <summary>A condition that temporarily stops a table from applying replicated changes or snapshots.</summary>
 /// <param name="Reason">The explanation for the operator. Empty if the wait is routine.</param>
 /// <param name="Changed">Completes when the hold may have ended.</param>
-public sealed record PullHold(string Reason, Task Changed);
+public sealed record PullPause(string Reason, Task Changed);

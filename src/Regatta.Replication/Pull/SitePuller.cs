@@ -13,39 +13,37 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
     /// <summary>The epoch of the leader site that this site follows. The table's puller is restarted when the epoch changes.</summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>A callback that can pause the table's replication. See <see cref="TablePuller.Hold"/>.</summary>
-    public Func<long, PullHold?>? Hold { get; init; }
+    /// <summary>A callback that can pause the table's replication. See <see cref="TablePuller.GetPause"/>.</summary>
+    public Func<long, PullPause?>? GetPause { get; init; }
 
-    public PullDisk? Disk { get; init; }
+    public PullDiskPolicy? DiskPolicy { get; init; }
 }
 
 /// <summary>
 /// Runs a <c>TablePuller</c> for each table whose Raft group this node leads at a follower site. Starts and stops the pullers as tables and
 /// Raft leaders change. It is safe for two nodes to pull the same table at once. Thread-safe.
 /// </summary>
-/// <param name="targets">Returns the tables that are currently to be replicated.</param>
+/// <param name="getTargets">Returns the tables that are currently to be replicated.</param>
 /// <param name="nodeId">Id of this node.</param>
 /// <param name="snapshots">
 /// Fetches snapshots from the leader site. If null, a table that needs a snapshot stops replicating and reports why.
 /// </param>
 public sealed partial class SitePuller(
-    Func<IEnumerable<PullTarget>> targets, long nodeId, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
+    Func<IEnumerable<PullTarget>> getTargets, long nodeId, bool comparesHistory, ILeaderSiteClient site, PullOptions options, Random random,
     TimeProvider time, ILogger<SitePuller> logger,
     ISnapshotSource? snapshots = null)
 {
-    private readonly ConcurrentDictionary<long, Running> _running = new();
+    private readonly ConcurrentDictionary<long, RunningPuller> _pullersByGroup = new();
 
-    /// <summary>Returns a table's replication status, or null if this node is not pulling the table.</summary>
-    public PullStatus? Status(long groupId) => Find(groupId)?.Status;
+    public PullStatus? GetStatus(long groupId) => Find(groupId)?.Status;
 
-    /// <summary>Returns a table's puller, or null if this node is not pulling the table.</summary>
     public TablePuller? Find(long groupId) =>
-        _running.TryGetValue(groupId, out Running? running) && !running.IsEnding ? running.Puller : null;
+        _pullersByGroup.TryGetValue(groupId, out RunningPuller? running) && !running.IsStopping ? running.Puller : null;
 
     /// <inheritdoc cref="TablePuller.RetryNow"/>
     public void RetryNow()
     {
-        foreach (Running running in _running.Values)
+        foreach (RunningPuller running in _pullersByGroup.Values)
             running.Puller.RetryNow();
     }
 
@@ -60,7 +58,7 @@ public sealed partial class SitePuller(
             {
                 Task changed = nextChange();
                 Reconcile();
-                IEnumerable<Task> ended = _running.Values.Select(static running => running.Task);
+                IEnumerable<Task> ended = _pullersByGroup.Values.Select(static running => running.Task);
                 await Task.WhenAny([changed, .. ended]).WaitAsync(cancellationToken).ConfigureAwait(false);
                 cancellationToken.ThrowIfCancellationRequested();
             }
@@ -71,56 +69,56 @@ public sealed partial class SitePuller(
         }
         finally
         {
-            foreach (Running running in _running.Values)
-                running.End();
-            await Task.WhenAll(_running.Values.Select(static running => running.Task))
+            foreach (RunningPuller running in _pullersByGroup.Values)
+                running.Stop();
+            await Task.WhenAll(_pullersByGroup.Values.Select(static running => running.Task))
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            foreach (Running running in _running.Values)
+            foreach (RunningPuller running in _pullersByGroup.Values)
                 running.Dispose();
         }
     }
 
     private void Reconcile()
     {
-        foreach ((long groupId, Running ended) in _running.Where(static running => running.Value.Task.IsCompleted))
+        foreach ((long groupId, RunningPuller ended) in _pullersByGroup.Where(static running => running.Value.Task.IsCompleted))
         {
-            _running.TryRemove(groupId, out _);
+            _pullersByGroup.TryRemove(groupId, out _);
             ended.Dispose();
         }
 
-        HashSet<long> led = [];
-        foreach (PullTarget target in targets())
+        HashSet<long> ledGroups = [];
+        foreach (PullTarget target in getTargets())
         {
             if (target.Group.LeaderNodeId != nodeId)
                 continue;
-            led.Add(target.Group.GroupId);
-            if (!_running.TryGetValue(target.Group.GroupId, out Running? running))
-                _running[target.Group.GroupId] = Start(target);
+            ledGroups.Add(target.Group.GroupId);
+            if (!_pullersByGroup.TryGetValue(target.Group.GroupId, out RunningPuller? running))
+                _pullersByGroup[target.Group.GroupId] = Start(target);
             // Compare the name too. A leader site that was restored from older data might have given this group id to a different table.
             else if (running.Puller.Epoch != target.Epoch || running.Puller.Table != target.Name)
-                running.End();
+                running.Stop();
         }
 
-        foreach ((long groupId, Running running) in _running)
+        foreach ((long groupId, RunningPuller running) in _pullersByGroup)
         {
-            if (!led.Contains(groupId))
-                running.End();
+            if (!ledGroups.Contains(groupId))
+                running.Stop();
         }
     }
 
-    private Running Start(PullTarget target)
+    private RunningPuller Start(PullTarget target)
     {
         TablePuller puller = new(
             target.Group, target.Name, target.Incarnation, comparesHistory, site, options, random, time, logger, snapshots)
         {
             Epoch = target.Epoch,
-            Hold = target.Hold,
-            Disk = target.Disk,
+            GetPause = target.GetPause,
+            DiskPolicy = target.DiskPolicy,
         };
-        CancellationTokenSource ending = new();
+        CancellationTokenSource cancellation = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);
         // Started without Task.Run, so that the puller stays on the single thread of a simulation test.
-        return new Running(puller, ending, RunAsync(puller, target, ending.Token));
+        return new RunningPuller(puller, cancellation, RunAsync(puller, target, cancellation.Token));
     }
 
     private async Task RunAsync(TablePuller puller, PullTarget target, CancellationToken cancellationToken)
@@ -133,7 +131,7 @@ public sealed partial class SitePuller(
         {
             // Only unexpected errors get here. A new puller starts when this one has ended.
             LogFailed(e, target.Name, target.Group.GroupId);
-            await puller.PauseAsync(options.FirstWait, cancellationToken).ConfigureAwait(false);
+            await puller.DelayAsync(options.MinBackoff, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -143,17 +141,16 @@ public sealed partial class SitePuller(
     [LoggerMessage(LogLevel.Error, "Replication of table {Table} (group {GroupId}) failed. The node tries again")]
     private partial void LogFailed(Exception e, string table, long groupId);
 
-    /// <summary>A started puller with its task and the means to cancel it.</summary>
-    private sealed class Running(TablePuller puller, CancellationTokenSource ending, Task task) : IDisposable
+    private sealed class RunningPuller(TablePuller puller, CancellationTokenSource cancellation, Task task) : IDisposable
     {
         public TablePuller Puller => puller;
 
         public Task Task => task;
 
-        public bool IsEnding => ending.IsCancellationRequested;
+        public bool IsStopping => cancellation.IsCancellationRequested;
 
-        public void End() => ending.Cancel();
+        public void Stop() => cancellation.Cancel();
 
-        public void Dispose() => ending.Dispose();
+        public void Dispose() => cancellation.Dispose();
     }
 }

@@ -7,26 +7,26 @@ namespace Regatta.Replication.Pull;
 public sealed partial class TablePuller
 {
     // Avoids CancelAsync, which continues on the thread pool. Simulation tests must stay on one thread.
-    private static void CancelNow(CancellationTokenSource ending) => ending.Cancel();
+    private static void CancelNow(CancellationTokenSource source) => source.Cancel();
 
     /// <summary>
     /// Compacts the table to the given revision. Retries until the table has reached that revision and all nodes of this site support the
     /// compact command.
     /// </summary>
-    private async Task CompactAsync(Task earlier, long revision, CancellationToken ending)
+    private async Task CompactAsync(Task previous, long revision, CancellationToken cancellationToken)
     {
-        await earlier.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await previous.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         CompactCommand compact = new(revision);
         while (IsPending())
         {
             // Check IsPending again after reading the revision, to avoid a redundant proposal. The table might have just reached this
             // revision by reverting an aborted release, which also compacts it.
             if (revision <= group.Reader.Revision && IsPending())
-                await group.ProposeAsync(compact, ending).ConfigureAwait(false);
+                await group.ProposeAsync(compact, cancellationToken).ConfigureAwait(false);
             if (IsPending())
-                await PauseAsync(options.PollInterval, ending).ConfigureAwait(false);
+                await DelayAsync(options.PollInterval, cancellationToken).ConfigureAwait(false);
         }
 
-        bool IsPending() => group.Reader.Compacted < revision && !ending.IsCancellationRequested;
+        bool IsPending() => group.Reader.CompactRevision < revision && !cancellationToken.IsCancellationRequested;
     }
 }

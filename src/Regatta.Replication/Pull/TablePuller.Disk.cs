@@ -4,33 +4,35 @@ using Regatta.Security.Connections;
 namespace Regatta.Replication.Pull;
 
 /// <summary>What a table's puller needs when its site is short of disk space.</summary>
-/// <param name="Refusal">Returns why the site has no room for a batch now, or null if it has.</param>
-/// <param name="SmallerSnapshots">Fetches a snapshot only if that frees disk space. Null if the leader site runs Go Regatta.</param>
-public sealed record PullDisk(Func<ReplicatedBatch, string?> Refusal, ISnapshotSource? SmallerSnapshots);
+/// <param name="GetShortage">Returns why the site has no room for a batch now, or null if it has.</param>
+/// <param name="ShrinkingSnapshots">Fetches a snapshot only if that frees disk space. Null if the leader site runs Go Regatta.</param>
+public sealed record PullDiskPolicy(Func<ReplicatedBatch, string?> GetShortage, ISnapshotSource? ShrinkingSnapshots);
 
 // Stops pulling while the site has no room for a table's changes. The deletes that would make room come after the puts that do not fit, so
 // a table that has shrunk upstream is replaced by a snapshot.
 public sealed partial class TablePuller
 {
     // Each attempt downloads the refused changes again, so attempts must become rare.
-    private readonly Backoff _diskRetries = new(TimeSpan.FromSeconds(1), TimeSpan.FromMinutes(1), random);
+    private readonly Backoff _diskBackoff = new(TimeSpan.FromSeconds(1), TimeSpan.FromMinutes(1), random);
 
     /// <summary>The batch for which the last stream ended, because there was no room for it.</summary>
-    private ReplicatedBatch? _refused;
+    private ReplicatedBatch? _batchAwaitingDiskSpace;
 
-    public PullDisk? Disk { get; init; }
+    public PullDiskPolicy? DiskPolicy { get; init; }
 
     /// <summary>Replaces the table if it has shrunk upstream. Call it only from a stream that has found both histories equal.</summary>
-    private async Task ShrinkAsync(ReplicatedBatch refused, string reason, PulledItem heard, CancellationToken cancellationToken)
+    private async Task InstallSmallerSnapshotAsync(
+        ReplicatedBatch batch, string reason, PulledItem lastItem, CancellationToken cancellationToken)
     {
-        SetState(new Interruption(PullState.CatchingUp, reason), heard);
-        _refused = refused;
-        if (Disk?.SmallerSnapshots is not { } smaller)
+        SetState(new PullInterruption(PullState.CatchingUp, reason), lastItem);
+        _batchAwaitingDiskSpace = batch;
+        if (DiskPolicy?.ShrinkingSnapshots is not { } source)
             return;
         try
         {
-            await InstallAsync(smaller, heard, refused.Before + 1, adopts: null, cancellationToken).ConfigureAwait(false);
-            _refused = null;
+            await InstallSnapshotAsync(source, lastItem, batch.BaseRevision + 1, adoptRevision: null, cancellationToken)
+                .ConfigureAwait(false);
+            _batchAwaitingDiskSpace = null;
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoSnapshot)
         {
@@ -39,15 +41,15 @@ public sealed partial class TablePuller
     }
 
     /// <summary>Waits until the refused batch fits, or until it is time to ask the upstream again.</summary>
-    private async Task WaitForRoomAsync(CancellationToken cancellationToken)
+    private async Task WaitForDiskSpaceAsync(CancellationToken cancellationToken)
     {
-        if (_refused is not { } refused)
+        if (_batchAwaitingDiskSpace is not { } batch)
             return;
-        _refused = null;
-        for (TimeSpan left = _diskRetries.Next(); left > TimeSpan.Zero; left -= options.PollInterval)
+        _batchAwaitingDiskSpace = null;
+        for (TimeSpan remaining = _diskBackoff.Next(); remaining > TimeSpan.Zero; remaining -= options.PollInterval)
         {
-            await PauseAsync(options.PollInterval, cancellationToken).ConfigureAwait(false);
-            if (cancellationToken.IsCancellationRequested || Disk?.Refusal(refused) is null)
+            await DelayAsync(options.PollInterval, cancellationToken).ConfigureAwait(false);
+            if (cancellationToken.IsCancellationRequested || DiskPolicy?.GetShortage(batch) is null)
                 return;
         }
     }

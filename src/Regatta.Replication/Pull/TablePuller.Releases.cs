@@ -12,18 +12,19 @@ public sealed partial class TablePuller
     /// The latest known revision that reverts an aborted release. It is kept across reconnects, because the next stream might come from a
     /// relay that has not received that revision yet.
     /// </summary>
-    private long _retracted;
+    private long _releaseRevertRevision;
 
     /// <summary>
     /// Keeps readers from seeing an aborted release. Buffers its changes until their revert arrives, so that both are applied in one step.
     /// </summary>
-    /// <returns>A request for a snapshot if the buffered changes exceed <c>HeldBytes</c>, otherwise null.</returns>
-    private Interruption? HoldBack(PullWindow window, PulledItem item)
+    /// <returns>A request for a snapshot if the buffered changes exceed <c>MaxAbortedReleaseBytes</c>, otherwise null.</returns>
+    private PullInterruption? HoldAbortedRelease(PulledChangeProposer window, PulledItem item)
     {
         if (item.IsStaged && item.Item is not (FeedItem.Diverged or FeedItem.LeaderBehind))
-            _retracted = Math.Max(_retracted, item.Compacted);
-        return group.Reader.Staging.IsRing && window.HoldBelow(Math.Max(item.Compacted, _retracted)) > options.HeldBytes
-            ? new Interruption(PullState.Snapshot, "an aborted release is too large to be skipped in one step; fetching a snapshot")
+            _releaseRevertRevision = Math.Max(_releaseRevertRevision, item.CompactedRevision);
+        return group.Reader.Staging.IsRingCopy
+            && window.HoldUntilRevision(Math.Max(item.CompactedRevision, _releaseRevertRevision)) > options.MaxAbortedReleaseBytes
+            ? new PullInterruption(PullState.Snapshot, "an aborted release is too large to be skipped in one step; fetching a snapshot")
             : null;
     }
 
@@ -31,14 +32,17 @@ public sealed partial class TablePuller
     /// Downloads a snapshot, then checks with the leader site that no release was aborted during the possibly long transfer.
     /// </summary>
     /// <exception cref="IOException">A release was aborted meanwhile. The next attempt asks for a later snapshot.</exception>
-    private async Task<InstallCommand> StageUnretractedAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
+    private async Task<InstallCommand> StageUnlessAbortedAsync(
+        ISnapshotSource snapshots, long minRevision, CancellationToken cancellationToken)
     {
-        InstallCommand install = await StageAsync(snapshots, least, cancellationToken).ConfigureAwait(false);
-        FeedPosition next = new(install.Revision + 1, incarnation, install.Chain) { FollowedEpoch = Epoch };
-        await foreach (PulledItem item in site.PullAsync(name, next, cancellationToken).ConfigureAwait(false))
+        InstallCommand install = await StageAsync(snapshots, minRevision, cancellationToken).ConfigureAwait(false);
+        FeedPosition position = new(install.Revision + 1, incarnation, install.Chain) { FollowedEpoch = Epoch };
+        await foreach (PulledItem item in site.PullAsync(name, position, cancellationToken).ConfigureAwait(false))
         {
-            _retracted = Math.Max(_retracted, item.Compacted);
-            return _retracted <= install.Revision ? install : throw new IOException("a release was aborted during the transfer");
+            _releaseRevertRevision = Math.Max(_releaseRevertRevision, item.CompactedRevision);
+            return _releaseRevertRevision <= install.Revision
+                ? install
+                : throw new IOException("a release was aborted during the transfer");
         }
 
         throw new IOException("the leader site did not say whether the snapshot is still valid");

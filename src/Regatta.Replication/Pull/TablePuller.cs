@@ -21,12 +21,12 @@ namespace Regatta.Replication.Pull;
 /// </param>
 /// <param name="snapshots">Fetches snapshots. If null, a table that needs a snapshot stops replicating and reports why.</param>
 public sealed partial class TablePuller(
-    ITableGroup group, string name, Incarnation incarnation, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
-    TimeProvider time, ILogger logger,
+    ITableGroup group, string name, Incarnation incarnation, bool comparesHistory, ILeaderSiteClient site, PullOptions options,
+    Random random, TimeProvider time, ILogger logger,
     ISnapshotSource? snapshots = null)
 {
-    private volatile PullerState _current = new(PullState.CatchingUp, "", 0, 0);
-    private TaskCompletionSource _retry = new();
+    private volatile PullerState _state = new(PullState.CatchingUp, "", 0, 0);
+    private TaskCompletionSource _retryRequested = new();
 
     /// <summary>
     /// The epoch of the leader site that this site follows. A table that is still in an earlier epoch might contain writes that the leader
@@ -40,76 +40,74 @@ public sealed partial class TablePuller(
     /// A callback that can pause replication. It is called before changes or a snapshot are applied, and returns a reason to wait, or null
     /// to proceed. Its argument is the local timestamp at which the stream's first message, or the snapshot, arrived.
     /// </summary>
-    public Func<long, PullHold?>? Hold { get; init; }
+    public Func<long, PullPause?>? GetPause { get; init; }
 
     /// <summary>Called whenever a change stream ends. By then, <see cref="Status"/> holds the reason. Must not block.</summary>
     public Action? StreamEnded { get; init; }
 
-    /// <summary>The number of times this puller has started to fetch a snapshot.</summary>
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>The table's current replication status.</summary>
     public PullStatus Status
     {
         get
         {
-            PullerState current = _current;
+            PullerState current = _state;
             bool isBehind = group.Reader.Revision < current.LeaderSiteRevision;
             return new PullStatus(
                 current.State == PullState.Following && isBehind ? PullState.CatchingUp : current.State,
                 current.Reason,
                 current.LeaderSiteRevision,
-                isBehind ? current.Bytes : 0);
+                isBehind ? current.BehindBytes : 0);
         }
     }
 
     /// <summary>Skips the current retry delay. Call this after switching to another relay or leader site. Thread-safe.</summary>
-    public void RetryNow() => Interlocked.Exchange(ref _retry, new()).SetResult();
+    public void RetryNow() => Interlocked.Exchange(ref _retryRequested, new()).SetResult();
 
     /// <summary>Replicates the table until cancelled. Opens a new change stream whenever one ends or fails.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
-        Backoff backoff = new(options.FirstWait, options.LongestWait, random);
+        Backoff backoff = new(options.MinBackoff, options.MaxBackoff, random);
         while (!cancellationToken.IsCancellationRequested)
         {
-            Task retry = Volatile.Read(ref _retry).Task;
-            TimeSpan wait;
+            Task retry = Volatile.Read(ref _retryRequested).Task;
+            TimeSpan delay;
             try
             {
-                wait = await PullAsync(backoff, cancellationToken).ConfigureAwait(false) ?? backoff.Next();
+                delay = await PullAsync(backoff, cancellationToken).ConfigureAwait(false) ?? backoff.Next();
             }
             catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
             {
                 return;
             }
-            catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && name == LeaderSiteTables.Catalogue)
+            catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && name == LeaderSiteTables.CatalogueTableName)
             {
                 SetState(PullState.Fenced,
                     "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site's data came from a leader site "
                     + "that does not; check replication.leader-address");
-                wait = backoff.Next();
+                delay = backoff.Next();
             }
             catch (LeaderSiteException e)
             {
                 // Leaving a node that works says nothing about the leader site, so it must not suggest a promotion.
-                bool worked = e.IsSwitch && _current.State is PullState.Following or PullState.CatchingUp;
-                SetState(worked ? PullState.CatchingUp : StateOf(e.Failure), e.Message);
-                wait = backoff.Next();
+                bool wasHealthy = e.IsNodeSwitch && _state.State is PullState.Following or PullState.CatchingUp;
+                SetState(wasHealthy ? PullState.CatchingUp : StateOf(e.Failure), e.Message);
+                delay = backoff.Next();
             }
             catch (Exception e) when (e is InvalidDataException or StorageException)
             {
                 SetState(PullState.Refused, e.Message);
-                wait = backoff.Next();
+                delay = backoff.Next();
             }
             catch (TableClosedException)
             {
                 // The table is closed because it is being deleted or its state is being replaced. Retry later.
-                wait = backoff.Next();
+                delay = backoff.Next();
             }
 
             StreamEnded?.Invoke();
-            await WaitForRoomAsync(cancellationToken).ConfigureAwait(false);
-            if (await Task.WhenAny(retry, PauseAsync(wait, cancellationToken)).ConfigureAwait(false) == retry)
+            await WaitForDiskSpaceAsync(cancellationToken).ConfigureAwait(false);
+            if (await Task.WhenAny(retry, DelayAsync(delay, cancellationToken)).ConfigureAwait(false) == retry)
                 backoff.Reset();
         }
     }
@@ -133,84 +131,91 @@ public sealed partial class TablePuller(
             return null;
         }
 
-        PulledHistory history = new(incarnation, group.Reader.Revision, options.LargestGap);
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        PullWindow window = new(group, options.WindowBytes, ending, cancellationToken);
-        (long compacted, Task compacting) = (0, Task.CompletedTask);
-        long? answered = null;
+        PulledBatchBuilder history = new(incarnation, group.Reader.Revision, options.MaxRevisionGap);
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        PulledChangeProposer window = new(group, options.MaxBufferedBytes, cancellation, cancellationToken);
+        (long compacted, Task compactTask) = (0, Task.CompletedTask);
+        long? firstResponseAt = null;
         try
         {
-            await foreach (PulledItem item in site.PullAsync(name, Position(history.Revision), ending.Token).ConfigureAwait(false))
+            await foreach (PulledItem item in site.PullAsync(name, PositionAfter(history.LastBatchedRevision), cancellation.Token)
+                .ConfigureAwait(false))
             {
-                answered ??= time.GetTimestamp();
+                firstResponseAt ??= time.GetTimestamp();
                 if (item.Item is FeedItem.Commands)
-                    await WaitWhileHeldAsync(answered.Value, ending.Token).ConfigureAwait(false);
-                Interruption? overflow = HoldBack(window, item);
-                if ((FindInterruption(item, history.Revision) ?? overflow) is { } interruption)
+                    await WaitWhilePausedAsync(firstResponseAt.Value, cancellation.Token).ConfigureAwait(false);
+                PullInterruption? overflow = HoldAbortedRelease(window, item);
+                if ((FindInterruption(item, history.LastBatchedRevision) ?? overflow) is { } interruption)
                 {
                     if (interruption.State is PullState.Fenced or PullState.LeaderBehind)
-                        await KeepFenceAsync(window, cancellationToken).ConfigureAwait(false);
-                    bool givesUp = IsSurplus(interruption);
-                    bool adopts = IsAdoptionOrdered(interruption, history.Revision) && !givesUp;
-                    if (givesUp)
-                        interruption = new Interruption(PullState.Snapshot,
-                            $"another site leads now, and does not have all writes up to revision {history.Revision} of this site; "
-                                + "fetching its table");
-                    else if (adopts)
+                        await PersistFenceAsync(window, cancellationToken).ConfigureAwait(false);
+                    bool hasSurplus = HasSurplusWrites(interruption);
+                    bool shouldAdopt = ShouldAdopt(interruption, history.LastBatchedRevision) && !hasSurplus;
+                    if (hasSurplus)
+                        interruption = new PullInterruption(PullState.Snapshot,
+                            $"another site leads now, and does not have all writes up to revision {history.LastBatchedRevision} "
+                                + "of this site; fetching its table");
+                    else if (shouldAdopt)
                         interruption = interruption with
                         {
                             State = PullState.Snapshot,
-                            Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site",
+                            Reason =
+                                $"adopting the leader site's table, which replaces revision {history.LastBatchedRevision} of this site",
                         };
                     if (interruption.State == PullState.Snapshot)
-                        await WaitWhileHeldAsync(answered.Value, ending.Token).ConfigureAwait(false);
+                        await WaitWhilePausedAsync(firstResponseAt.Value, cancellation.Token).ConfigureAwait(false);
 
                     // Do not record the leader site's revision if the table has diverged, because the two sites' revisions are then not
                     // comparable.
-                    SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
+                    SetState(
+                        interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !shouldAdopt ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
                     SnapshotAttempts++;
-                    long least = await LeastRevisionAsync(history.Revision, givesUp, cancellationToken).ConfigureAwait(false);
-                    await InstallAsync(snapshots, item, least, adopts ? history.Revision : null, cancellationToken).ConfigureAwait(false);
-                    ClearFork();
+                    long minRevision =
+                        await GetMinRevisionAsync(history.LastBatchedRevision, hasSurplus, cancellationToken).ConfigureAwait(false);
+                    await InstallSnapshotAsync(snapshots, item, minRevision, shouldAdopt
+                        ? history.LastBatchedRevision
+                        : null, cancellationToken).ConfigureAwait(false);
+                    ClearDivergence();
                     backoff.Reset();
                     return TimeSpan.Zero;
                 }
 
                 backoff.Reset();
-                ClearFork();
-                ReplicatedBatch? batch = item.Item is FeedItem.Commands { Items: var commands } ? history.Next(commands) : null;
-                if (batch is not null && Disk?.Refusal(batch) is { } shortage)
+                ClearDivergence();
+                ReplicatedBatch? batch = item.Item is FeedItem.Commands { Items: var commands } ? history.NextBatch(commands) : null;
+                if (batch is not null && DiskPolicy?.GetShortage(batch) is { } shortage)
                 {
-                    await ShrinkAsync(batch, shortage, item, cancellationToken).ConfigureAwait(false);
+                    await InstallSmallerSnapshotAsync(batch, shortage, item, cancellationToken).ConfigureAwait(false);
                     return TimeSpan.Zero;
                 }
 
                 OnItem(item);
                 if (batch is not null)
                 {
-                    _diskRetries.Reset();
-                    await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
+                    _diskBackoff.Reset();
+                    await window.AddAsync(batch, cancellation.Token).ConfigureAwait(false);
                 }
 
 
-                if (item.Compacted > compacted)
-                    (compacted, compacting) = (item.Compacted, CompactAsync(compacting, item.Compacted, ending.Token));
+                if (item.CompactedRevision > compacted)
+                    (compacted, compactTask) =
+                        (item.CompactedRevision, CompactAsync(compactTask, item.CompactedRevision, cancellation.Token));
             }
 
             return options.PollInterval;
         }
-        catch (OperationCanceledException) when (window.Failure is not null && !cancellationToken.IsCancellationRequested)
+        catch (OperationCanceledException) when (window.FailureReason is not null && !cancellationToken.IsCancellationRequested)
         {
-            SetState(PullState.CatchingUp, window.Failure);
+            SetState(PullState.CatchingUp, window.FailureReason);
             return null;
         }
         finally
         {
             await window.DrainAsync().ConfigureAwait(false);
-            CancelNow(ending);
-            await compacting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            CancelNow(cancellation);
+            await compactTask.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
@@ -218,55 +223,58 @@ public sealed partial class TablePuller(
     /// Waits for the given time, or until cancelled. Unlike Task.Delay, it resumes on the thread that cancels it, which keeps simulation
     /// tests on one thread.
     /// </summary>
-    internal async Task PauseAsync(TimeSpan wait, CancellationToken cancellationToken)
+    internal async Task DelayAsync(TimeSpan delay, CancellationToken cancellationToken)
     {
-        TaskCompletionSource over = new();
+        TaskCompletionSource done = new();
         using ITimer timer = time.CreateTimer(
-            static over => ((TaskCompletionSource)over!).TrySetResult(), over, wait, Timeout.InfiniteTimeSpan);
-        using CancellationTokenRegistration cancelled = cancellationToken.UnsafeRegister(
-            static over => ((TaskCompletionSource)over!).TrySetResult(), over);
-        await over.Task.ConfigureAwait(false);
+            static done => ((TaskCompletionSource)done!).TrySetResult(), done, delay, Timeout.InfiniteTimeSpan);
+        using CancellationTokenRegistration registration = cancellationToken.UnsafeRegister(
+            static done => ((TaskCompletionSource)done!).TrySetResult(), done);
+        await done.Task.ConfigureAwait(false);
     }
 
-    private async ValueTask WaitWhileHeldAsync(long answered, CancellationToken cancellationToken)
+    private async ValueTask WaitWhilePausedAsync(long firstResponseAt, CancellationToken cancellationToken)
     {
-        while (Hold?.Invoke(answered) is { } hold)
+        while (GetPause?.Invoke(firstResponseAt) is { } pause)
         {
             // Report the table as CatchingUp while it waits. If it is in the Snapshot state, do so only when there is a reason to show to
             // the operator.
-            if (hold.Reason.Length > 0 || _current.State != PullState.Snapshot)
-                SetState(PullState.CatchingUp, hold.Reason);
-            await hold.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
+            if (pause.Reason.Length > 0 || _state.State != PullState.Snapshot)
+                SetState(PullState.CatchingUp, pause.Reason);
+            await pause.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
         }
     }
 
-    private FeedPosition Position(long revision)
+    private FeedPosition PositionAfter(long revision)
     {
         // Send the table's incarnation even when we send no history hash. The reply then reveals which software the leader site runs:
         // Regatta replies with its own incarnation, and Go Regatta does not.
-        ChainHash? chain = comparesHistory && revision > 0 && group.Reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+        ChainHash? chain = comparesHistory && revision > 0 && group.Reader.ReadChainHash(revision) is { Found: true } read
+            ? read.Chain
+            : null;
         // Read the table's epoch after its revision. If we sent a new revision with an old epoch, a lagging relay could wrongly conclude
         // that this table has diverged.
         return new FeedPosition(revision + 1, incarnation, chain) { FollowedEpoch = Epoch, TableEpoch = group.Reader.Epoch };
     }
 
     /// <summary>Downloads a snapshot from the leader site and installs it.</summary>
-    /// <param name="heard">The leader site's last message.</param>
-    /// <param name="least">Minimum revision of the snapshot.</param>
-    /// <param name="adopts">
+    /// <param name="lastItem">The leader site's last message.</param>
+    /// <param name="minRevision">Minimum revision of the snapshot.</param>
+    /// <param name="adoptRevision">
     /// If the operator has agreed to overwrite a diverged local table, that table's revision at the time. The installation fails if the
     /// revision has changed since. Null if the table is only catching up.
     /// </param>
-    private async Task InstallAsync(
-        ISnapshotSource snapshots, PulledItem heard, long least, long? adopts, CancellationToken cancellationToken)
+    private async Task InstallSnapshotAsync(
+        ISnapshotSource snapshots, PulledItem lastItem, long minRevision, long? adoptRevision, CancellationToken cancellationToken)
     {
         try
         {
-            InstallCommand install = await (heard.IsStaged
-                ? StageUnretractedAsync(snapshots, Math.Max(least, Math.Max(heard.Compacted, _retracted)), cancellationToken)
-                : StageAsync(snapshots, least, cancellationToken)).ConfigureAwait(false);
-            if (adopts is { } given && given != group.Reader.Revision)
-                throw new IOException($"the snapshot was meant to replace revision {given}, but the table has changed since");
+            InstallCommand install = await (lastItem.IsStaged
+                ? StageUnlessAbortedAsync(
+                    snapshots, Math.Max(minRevision, Math.Max(lastItem.CompactedRevision, _releaseRevertRevision)), cancellationToken)
+                : StageAsync(snapshots, minRevision, cancellationToken)).ConfigureAwait(false);
+            if (adoptRevision is { } expected && expected != group.Reader.Revision)
+                throw new IOException($"the snapshot was meant to replace revision {expected}, but the table has changed since");
             ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken).ConfigureAwait(false);
             if (outcome.Result is not ReplicatedResult)
                 throw new IOException(outcome.Reason ?? "the snapshot could not be proposed to the table's Raft group");
@@ -279,13 +287,14 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Downloads a snapshot, then waits for as long as the <c>Hold</c> callback pauses replication. The callback must be asked again after
-    /// the download, because an interrupted download can resume from another node with a different history.
+    /// Downloads a snapshot, then waits for as long as the <c>GetPause</c> callback pauses replication. The callback must be asked again
+    /// after the download, because an interrupted download can resume from another node with a different history.
     /// </summary>
-    private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
+    private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long minRevision, CancellationToken cancellationToken)
     {
-        InstallCommand install = await snapshots.StageAsync(group, name, incarnation, least, cancellationToken).ConfigureAwait(false);
-        await WaitWhileHeldAsync(time.GetTimestamp(), cancellationToken).ConfigureAwait(false);
+        InstallCommand install =
+            await snapshots.DownloadAndStageAsync(group, name, incarnation, minRevision, cancellationToken).ConfigureAwait(false);
+        await WaitWhilePausedAsync(time.GetTimestamp(), cancellationToken).ConfigureAwait(false);
         return install;
     }
 
@@ -296,23 +305,23 @@ public sealed partial class TablePuller(
     /// </summary>
     private void OnItem(PulledItem item)
     {
-        PullerState before = _current;
-        _current = new PullerState(PullState.Following, "", item.LeaderSiteRevision, item.Item.BytesBehind);
-        if (before.Reason.Length > 0)
+        PullerState previous = _state;
+        _state = new PullerState(PullState.Following, "", item.LeaderSiteRevision, item.Item.BytesBehind);
+        if (previous.Reason.Length > 0)
             LogFollows(name, group.GroupId);
     }
 
-    private void SetState(PullState state, string reason) => SetState(new Interruption(state, reason), heard: null);
+    private void SetState(PullState state, string reason) => SetState(new PullInterruption(state, reason), lastItem: null);
 
-    private void SetState(Interruption interruption, PulledItem? heard)
+    private void SetState(PullInterruption interruption, PulledItem? lastItem)
     {
         (PullState state, string reason, _) = interruption;
-        PullerState before = _current;
+        PullerState previous = _state;
         // Record the leader site's revision even if it is lower than before. That happens when the site is restored from an older backup.
-        _current = heard is { LeaderSiteRevision: > 0 } item
+        _state = lastItem is { LeaderSiteRevision: > 0 } item
             ? new PullerState(state, reason, item.LeaderSiteRevision, item.Item.BytesBehind)
-            : before with { State = state, Reason = reason };
-        if (before.Reason != reason && reason.Length > 0)
+            : previous with { State = state, Reason = reason };
+        if (previous.Reason != reason && reason.Length > 0)
             LogWaits(name, group.GroupId, state, reason);
     }
 
@@ -320,8 +329,8 @@ public sealed partial class TablePuller(
     /// The table's replication state, the reason for any interruption, and the leader site's last reported revision. They form one
     /// immutable record, so that other threads never see a partial update.
     /// </summary>
-    /// <param name="Bytes">Lag in bytes, as of the leader site's last message.</param>
-    private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long Bytes);
+    /// <param name="BehindBytes">Lag in bytes, as of the leader site's last message.</param>
+    private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes);
 
     [LoggerMessage(
         LogLevel.Information, "Table {Table} (group {GroupId}) was replaced by a snapshot of the leader site at revision {Revision}")]

@@ -28,9 +28,9 @@ public enum RelayRefusal
 
 /// <summary>The state of a relay's copy of a table.</summary>
 /// <param name="Epoch">The latest epoch recorded in the copy.</param>
-/// <param name="HasArrived">Whether the copy has finished its initial sync.</param>
+/// <param name="IsInitialSyncDone">Whether the copy has finished its initial sync.</param>
 /// <param name="IsFenced">Whether the copy has diverged from the relay's upstream.</param>
-public readonly record struct RelayedTable(SiteEpoch Epoch, bool HasArrived, bool IsFenced);
+public readonly record struct RelayedTable(SiteEpoch Epoch, bool IsInitialSyncDone, bool IsFenced);
 
 /// <summary>
 /// Decides what a follower site may relay to other sites. Implements rules 1 to 3 of docs/design/decisions/0054. Has no side effects.
@@ -39,15 +39,15 @@ public static class RelayRules
 {
     /// <summary>Returns why the relay must not send a table's changes, snapshots and watermarks, or null if sending is allowed.</summary>
     /// <param name="latest">The latest epoch that the relay knows.</param>
-    /// <param name="followed">The latest epoch that the requesting site knows.</param>
+    /// <param name="followedEpoch">The latest epoch that the requesting site knows.</param>
     /// <param name="hasHandedOver">
     /// Whether the relay is the previous leader site, and was replaced in a planned promotion. If so, all of its writes remain valid in
     /// epoch <paramref name="latest"/>.
     /// </param>
-    public static RelayRefusal? Refusal(RelayedTable table, SiteEpoch latest, SiteEpoch followed, bool hasHandedOver) =>
-        followed > latest || (!hasHandedOver && (followed < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch
+    public static RelayRefusal? GetRefusal(RelayedTable table, SiteEpoch latest, SiteEpoch followedEpoch, bool hasHandedOver) =>
+        followedEpoch > latest || (!hasHandedOver && (followedEpoch < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch
         : table.IsFenced ? RelayRefusal.Fenced
-        : !table.HasArrived ? RelayRefusal.NotArrived
+        : !table.IsInitialSyncDone ? RelayRefusal.NotArrived
         : table.Epoch < latest && !hasHandedOver ? RelayRefusal.BeforeEpoch
         : null;
 
@@ -56,13 +56,13 @@ public static class RelayRules
     /// must not send such an answer, because that site would treat it as a real conflict.
     /// </summary>
     /// <param name="epoch">The epoch of the relay's table, read before the change feed produced the answer.</param>
-    public static bool IsBehind(FeedItem answer, FeedPosition caller, SiteEpoch epoch) => answer switch
+    public static bool IsBehind(FeedItem item, FeedPosition position, SiteEpoch epoch) => item switch
     {
         // The caller's revision is higher than the relay's. If the caller is also in an older epoch, it has diverged. Otherwise the relay
         // is just lagging.
-        FeedItem.LeaderBehind => !(caller.TableEpoch < epoch),
-        FeedItem.Diverged { Theirs: var own } => caller.Incarnation is { } asked && asked.History == own.History
-            && asked.Number > own.Number,
+        FeedItem.LeaderBehind => !(position.TableEpoch < epoch),
+        FeedItem.Diverged { LeaderIncarnation: var local } => position.Incarnation is { } requested && requested.History == local.History
+            && requested.Number > local.Number,
         _ => false,
     };
 }

@@ -3,14 +3,13 @@ using System.Collections.Immutable;
 namespace Regatta.Replication.Relays;
 
 /// <summary>The tables that one upstream could send to this node, and how stale they are. Tables are identified by Raft group id.</summary>
-/// <param name="Staleness">
-/// The staleness of each table that the upstream would send. The largest possible value, <see cref="Unknown"/>, stands for unknown
+/// <param name="StalenessByGroup">
+/// The staleness of each table that the upstream would send. The largest possible value, <see cref="UnknownStaleness"/>, stands for unknown
 /// staleness.
 /// </param>
-public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness)
+public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> StalenessByGroup)
 {
-    /// <summary>A very large value that stands for unknown staleness.</summary>
-    public static readonly TimeSpan Unknown = TimeSpan.FromDays(1000);
+    public static readonly TimeSpan UnknownStaleness = TimeSpan.FromDays(1000);
 
     /// <summary>
     /// Offers no tables. Used when an upstream does not answer, or when pulling from it would create a replication cycle.
@@ -21,18 +20,16 @@ public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness
     /// The tables that the upstream cannot send yet because it is still fetching them. If only these tables lag, a follower waits longer
     /// before it switches upstreams. An upstream whose own replication is not keeping up leaves this set empty.
     /// </summary>
-    public IReadOnlySet<long> Fetching { get; init; } = ImmutableHashSet<long>.Empty;
+    public IReadOnlySet<long> FetchingTables { get; init; } = ImmutableHashSet<long>.Empty;
 
-    /// <summary>The node that has made the offer, or null.</summary>
     public Uri? Node { get; init; }
 
-    /// <summary>How long the node took to answer.</summary>
-    public TimeSpan Delay { get; init; }
+    public TimeSpan Latency { get; init; }
 
     /// <summary>Returns a table's staleness at the upstream. A table that is not offered counts as staler than any offered table.</summary>
-    public TimeSpan Of(long table) => Staleness.GetValueOrDefault(table, 2 * Unknown);
+    public TimeSpan StalenessOf(long table) => StalenessByGroup.GetValueOrDefault(table, 2 * UnknownStaleness);
 }
 
 /// <summary>A node at a relay or at the leader site that this node could pull from.</summary>
-/// <param name="Rank">The order of preference, lowest first. All nodes of a site have the same rank.</param>
-public sealed record UpstreamCandidate(int Rank, UpstreamOffer Offer);
+/// <param name="PreferenceRank">The order of preference, lowest first. All nodes of a site have the same rank.</param>
+public sealed record UpstreamCandidate(int PreferenceRank, UpstreamOffer Offer);

@@ -21,7 +21,7 @@ internal sealed class ConnectException(ConnectPhase phase, string message, Excep
 {
     public ConnectPhase Phase => phase;
 
-    public static ConnectException Of(ConnectPhase phase, Exception cause) => new(phase, Explain(phase, cause), cause);
+    public static ConnectException Create(ConnectPhase phase, Exception cause) => new(phase, Explain(phase, cause), cause);
 
     /// <summary>Briefly describes why a connection could not be opened, or why it broke.</summary>
     public static string Describe(Exception e) => (e.InnerException as ConnectException)?.Message ?? TlsFailure.Describe(e)

@@ -20,7 +20,7 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
     /// <summary>Limits the targets. Null allows all.</summary>
     public HostFilter? Filter { get; init; }
 
-    public NameLookup Names { get; init; } = NameLookup.OfSystem;
+    public HostNameResolver Resolver { get; init; } = HostNameResolver.Default;
 
     /// <summary>What earlier connections to the same server have shown. Null to always use the system's segment size.</summary>
     public MtuFallback? Mtu { get; init; }
@@ -61,23 +61,23 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
         // TLS takes up to two round trips, and carries certificates. An infinite timeout is negative.
         TimeSpan limit = phase == ConnectPhase.Tls && PhaseTimeout > TimeSpan.Zero ? 4 * PhaseTimeout : PhaseTimeout;
         using CancellationTokenSource timeout = new(limit, Time);
-        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(token, timeout.Token);
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(token, timeout.Token);
         try
         {
-            await run(either.Token).ConfigureAwait(false);
+            await run(linked.Token).ConfigureAwait(false);
         }
         catch (Exception e)
             when (e is (IOException and not ConnectException) or SocketException or AuthenticationException or OperationCanceledException)
         {
             token.ThrowIfCancellationRequested();
-            throw ConnectException.Of(phase, e);
+            throw ConnectException.Create(phase, e);
         }
     }
 
     // Prefers the attempt that got furthest. "Network is unreachable" says little on a host without IPv6.
-    private static ConnectException MostUseful(ConnectException[] failures) => failures.MaxBy(static failure =>
+    private static ConnectException MostUsefulError(ConnectException[] failures) => failures.MaxBy(static failure =>
         (failure.Phase, failure.InnerException is not SocketException { SocketErrorCode: not SocketError.ConnectionRefused }))
-        ?? ConnectException.Of(ConnectPhase.NameLookup, new SocketException((int)SocketError.NoData));
+        ?? ConnectException.Create(ConnectPhase.NameLookup, new SocketException((int)SocketError.NoData));
 
     // The head start of the proxy, and of an address that has accepted the connection.
     private Task FallbackDelayAsync(CancellationToken token) => Task.Delay(PhaseTimeout / 3, Time, token);
@@ -88,12 +88,14 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
     {
         IPAddress[] addresses = [];
         await RunPhaseAsync(
-            ConnectPhase.NameLookup, async limit => addresses = await Names.ResolveAsync(target.Host, limit).ConfigureAwait(false), token)
+            ConnectPhase.NameLookup, async limit => addresses = await Resolver.ResolveAsync(target.Host, limit).ConfigureAwait(false),
+            token)
             .ConfigureAwait(false);
         bool isAccepted = false;
-        return await ConnectionRace.RunAsync<T>([.. addresses.Select(AttemptAt)], HeadStartAsync, MostUseful, token).ConfigureAwait(false);
+        return await ConnectionRace.RunAsync<T>([.. addresses.Select(AttemptAt)], AttemptDelayAsync, MostUsefulError, token)
+            .ConfigureAwait(false);
 
-        async Task HeadStartAsync(CancellationToken race)
+        async Task AttemptDelayAsync(CancellationToken race)
         {
             await Task.Delay(AttemptDelay, Time, race).ConfigureAwait(false);
             // Handshakes cost the server more than TCP does, so wait longer before starting a second one.

@@ -10,10 +10,12 @@ internal sealed class HostFilter(string option, IReadOnlyList<string> entries)
     private static readonly IPNetwork LinkLocalV4 = IPNetwork.Parse("169.254.0.0/16");
 
     public static bool IsValid(string entry) =>
-        NetworkOf(entry) is not null || Uri.CheckHostName(entry is ['*', '.', .. var domain] ? domain : entry) == UriHostNameType.Dns;
+        ParseNetwork(entry) is not null || Uri.CheckHostName(entry is ['*', '.', .. var domain] ? domain : entry) == UriHostNameType.Dns;
 
     /// <summary>Whether a proxy may be asked for the host. It resolves names itself, so their addresses cannot be checked.</summary>
-    public bool AllowsThroughProxy(string host) => IPAddress.TryParse(host, out IPAddress? literal) ? Allows(host, literal) : HasName(host);
+    public bool AllowsThroughProxy(string host) => IPAddress.TryParse(host, out IPAddress? literal)
+        ? Allows(host, literal)
+        : MatchesName(host);
 
     /// <param name="address">One of the addresses that the host has resolved to.</param>
     /// <exception cref="ConnectException">The connection is not allowed.</exception>
@@ -23,19 +25,20 @@ internal sealed class HostFilter(string option, IReadOnlyList<string> entries)
             throw new ConnectException(ConnectPhase.NameLookup, $"its address is not in the node's {option}");
     }
 
-    private static IPNetwork? NetworkOf(string entry) =>
+    private static IPNetwork? ParseNetwork(string entry) =>
         IPAddress.TryParse(entry, out IPAddress? address) ? new IPNetwork(address, address.GetAddressBytes().Length * 8)
         : IPNetwork.TryParse(entry, out IPNetwork network) ? network
         : null;
 
     private bool Allows(string host, IPAddress address)
     {
-        IPAddress plain = address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address;
-        return entries.Any(entry => NetworkOf(entry)?.Contains(plain) == true)
-            || (HasName(host) && !plain.IsIPv6LinkLocal && !LinkLocalV4.Contains(plain));
+        IPAddress normalized = address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address;
+        return entries.Any(entry => ParseNetwork(entry)?.Contains(normalized) == true)
+            || (MatchesName(host) && !normalized.IsIPv6LinkLocal && !LinkLocalV4.Contains(normalized));
     }
 
-    private bool HasName(string host) => entries.Count == 0 || (!IPAddress.IsValid(host) && entries.Any(entry => entry is ['*', .. var end]
-        ? host.EndsWith(end, StringComparison.OrdinalIgnoreCase)
-        : host.Equals(entry, StringComparison.OrdinalIgnoreCase)));
+    private bool MatchesName(string host) =>
+        entries.Count == 0 || (!IPAddress.IsValid(host) && entries.Any(entry => entry is ['*', .. var suffix]
+            ? host.EndsWith(suffix, StringComparison.OrdinalIgnoreCase)
+            : host.Equals(entry, StringComparison.OrdinalIgnoreCase)));
 }

@@ -6,7 +6,7 @@ namespace Regatta.Security.Connections;
 internal static class HttpHandlers
 {
     // Longer than the five seconds after which a resolver asks its second name server.
-    private static readonly Dialer Direct = new(TimeSpan.FromSeconds(8), TimeProvider.System);
+    private static readonly Dialer DirectDialer = new(TimeSpan.FromSeconds(8), TimeProvider.System);
 
     /// <summary>
     /// The handler follows no redirects and keeps no cookies. Its connections expire, so that DNS changes take effect. The TLS handshake
@@ -25,7 +25,7 @@ internal static class HttpHandlers
         ConnectCallback = async (context, token) =>
         {
             bool hasTls = context.InitialRequestMessage.RequestUri?.Scheme == Uri.UriSchemeHttps;
-            Dialer dialer = Direct with { Proxy = hasTls ? proxy : null, Filter = filter };
+            Dialer dialer = DirectDialer with { Proxy = hasTls ? proxy : null, Filter = filter };
             return new NetworkStream(await dialer.ConnectAsync(context.DnsEndPoint, token).ConfigureAwait(false), ownsSocket: true);
         },
     };

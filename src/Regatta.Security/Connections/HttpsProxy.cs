@@ -31,17 +31,17 @@ internal sealed class HttpsProxy
     }
 
     /// <summary>The proxy of this process, or null if there is none.</summary>
-    public static HttpsProxy? OfEnvironment { get; } = Read(Environment.GetEnvironmentVariable);
+    public static HttpsProxy? FromEnvironment { get; } = Read(Environment.GetEnvironmentVariable);
 
     /// <summary>Null if the variable is malformed, or names another kind of proxy.</summary>
     public DnsEndPoint? Address { get; }
 
-    public static HttpsProxy? Read(Func<string, string?> environment)
+    public static HttpsProxy? Read(Func<string, string?> getVariable)
     {
-        return Value("https_proxy") is { Length: > 0 } url ? new HttpsProxy(url, Value("no_proxy")) : null;
+        return ReadVariable("https_proxy") is { Length: > 0 } url ? new HttpsProxy(url, ReadVariable("no_proxy")) : null;
 
-        string Value(string name) =>
-            (environment(name) is { Length: > 0 } value ? value : environment(name.ToUpperInvariant()) ?? "").Trim();
+        string ReadVariable(string name) =>
+            (getVariable(name) is { Length: > 0 } value ? value : getVariable(name.ToUpperInvariant()) ?? "").Trim();
     }
 
     public bool AppliesTo(DnsEndPoint target)
@@ -73,10 +73,10 @@ internal sealed class HttpsProxy
         if (!reply.AsSpan().StartsWith("HTTP/1."u8) || !int.TryParse(reply.AsSpan("HTTP/1.1 ".Length, 3), out int status))
             throw new IOException("the proxy does not speak HTTP");
         if (status / 100 != 2)
-            throw new IOException($"the proxy returned {status}{Advice((HttpStatusCode)status, target.Port)}");
+            throw new IOException($"the proxy returned {status}{HintFor((HttpStatusCode)status, target.Port)}");
     }
 
-    private static string Advice(HttpStatusCode status, int port) => status switch
+    private static string HintFor(HttpStatusCode status, int port) => status switch
     {
         HttpStatusCode.Unauthorized or HttpStatusCode.ProxyAuthenticationRequired => ", so check the user and password",
         HttpStatusCode.Forbidden => $", so check that it allows this host and port {port}",

@@ -12,23 +12,23 @@ namespace Regatta.Security.Connections;
 internal sealed class MtuFallback
 {
     // With their headers, such segments fit into 1,280 bytes, the smallest MTU that IPv6 allows.
-    private const int SegmentBytes = 1220;
-    private const int TcpMaxSegment = 2;
+    private const int FallbackSegmentBytes = 1220;
+    private const int TcpMaxSegOption = 2;
 
-    private readonly ConcurrentDictionary<IPAddress, bool> _accepted = new();
+    private readonly ConcurrentDictionary<IPAddress, bool> _acceptedAddresses = new();
 
     public async Task ConnectAsync(Socket socket, IPAddress address, int port, CancellationToken token)
     {
-        if (OperatingSystem.IsLinux() && _accepted.ContainsKey(address) && !IPAddress.IsLoopback(address))
-            socket.SetRawSocketOption((int)SocketOptionLevel.Tcp, TcpMaxSegment, BitConverter.GetBytes(SegmentBytes));
+        if (OperatingSystem.IsLinux() && _acceptedAddresses.ContainsKey(address) && !IPAddress.IsLoopback(address))
+            socket.SetRawSocketOption((int)SocketOptionLevel.Tcp, TcpMaxSegOption, BitConverter.GetBytes(FallbackSegmentBytes));
         try
         {
             await socket.ConnectAsync(address, port, token).ConfigureAwait(false);
-            _accepted[address] = true;
+            _acceptedAddresses[address] = true;
         }
         catch
         {
-            _accepted.TryRemove(address, out _);
+            _acceptedAddresses.TryRemove(address, out _);
             throw;
         }
     }

@@ -4,26 +4,26 @@ namespace Regatta.Security.Connections;
 internal sealed class RetryGate(Backoff backoff)
 {
     private readonly Lock _gate = new();
-    private (long At, TimeSpan Delay)? _failure;
+    private (long At, TimeSpan Delay)? _lastFailure;
 
     /// <summary>Whether the next attempt may start.</summary>
-    public bool IsOpen(TimeProvider time)
+    public bool CanRetry(TimeProvider time)
     {
         lock (_gate)
-            return _failure is not { } failure || time.GetElapsedTime(failure.At) >= failure.Delay;
+            return _lastFailure is not { } failure || time.GetElapsedTime(failure.At) >= failure.Delay;
     }
 
     public void RecordFailure(TimeProvider time)
     {
         lock (_gate)
-            _failure = (time.GetTimestamp(), backoff.Next());
+            _lastFailure = (time.GetTimestamp(), backoff.Next());
     }
 
     public void RecordSuccess()
     {
         lock (_gate)
         {
-            _failure = null;
+            _lastFailure = null;
             backoff.Reset();
         }
     }

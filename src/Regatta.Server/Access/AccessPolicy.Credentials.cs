@@ -7,25 +7,24 @@ namespace Regatta.Server.Access;
 // Tokens that expire, and revoked keys. See docs/design/decisions/0084.
 internal sealed partial record AccessPolicy
 {
-    private static readonly TimeSpan ExpiryNotice = TimeSpan.FromDays(7);
+    private static readonly TimeSpan TokenExpiryWarningPeriod = TimeSpan.FromDays(7);
 
-    /// <summary>The parsed <see cref="Tokens"/>, keyed by hash.</summary>
     public FrozenDictionary<string, StoredToken> TokensByHash { get; } =
         Tokens.Select(StoredToken.Parse).DistinctBy(static token => token.Hash).ToFrozenDictionary(static token => token.Hash);
 
     /// <summary>The hashes of the revoked keys. Empty while there are no rules.</summary>
-    public ImmutableHashSet<string> RevokedKeys { get; init; } = [];
+    public ImmutableHashSet<string> RevokedKeyHashes { get; init; } = [];
 
-    /// <summary>Returns an error if the key of the caller's certificate is revoked, or null otherwise.</summary>
-    public ServerError? ObjectionToKey(Caller caller) => !RevokedKeys.IsEmpty && caller.KeyHash is { } key && RevokedKeys.Contains(key)
+    public ServerError? CheckKeyRevocation(Caller caller) => !RevokedKeyHashes.IsEmpty && caller.KeyHash is { } key
+        && RevokedKeyHashes.Contains(key)
         ? new ServerError(ErrorKind.PermissionDenied, $"the certificate of {caller} has a revoked key; use a certificate with a new key")
         : null;
 
     /// <summary>Returns each owner's next token to expire, if that happens within a week. The earliest comes first.</summary>
     public IEnumerable<StoredToken> ExpiringTokens(DateTimeOffset now) => TokensByHash.Values
-        .Where(token => token.Expires > now && token.Expires - now < ExpiryNotice)
-        .OrderBy(static token => token.Expires).DistinctBy(static token => token.Owner.Name);
+        .Where(token => token.ExpiresAt > now && token.ExpiresAt - now < TokenExpiryWarningPeriod)
+        .OrderBy(static token => token.ExpiresAt).DistinctBy(static token => token.Owner.Name);
 
     public IEnumerable<StoredToken> PermanentAdminTokens() =>
-        TokensByHash.Values.Where(token => token.Expires is null && Rules.Any(rule => rule.IsFullAdmin && rule.Concerns(token.Owner)));
+        TokensByHash.Values.Where(token => token.ExpiresAt is null && Rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(token.Owner)));
 }

@@ -13,9 +13,9 @@ namespace Regatta.Server.Access;
 /// <param name="Tokens">Maps the <see cref="StoredToken.Id"/> of each bearer token to the name of its owner.</param>
 internal sealed partial record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
 {
-    public const string Listing = "list tables, nodes and sites";
+    public const string ListingActionText = "list tables, nodes and sites";
 
-    public static readonly ServerError NotReceived =
+    public static readonly ServerError RulesNotReceivedError =
         new(ErrorKind.Unavailable,
             "this node cannot serve requests yet, because it has not received the access rules from the leader site; "
             + "try again shortly, or use another site");
@@ -31,38 +31,37 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
 
     public SiteInvitations Invitations { get; init; } = SiteInvitations.None;
 
-    public CataloguePlace Place => new(Epoch, Revision);
+    public CatalogueVersion Version => new(Epoch, Revision);
 
-    public static AccessPolicy Open { get; } = new(0, [], FrozenDictionary<string, string>.Empty);
+    public static AccessPolicy Unrestricted { get; } = new(0, [], FrozenDictionary<string, string>.Empty);
 
     /// <summary>
     /// The policy of a new follower site until it receives the rules. Refuses access, because the real rules might forbid it.
     /// </summary>
-    public static AccessPolicy Pending { get; } = Open with { Revision = -1 };
+    public static AccessPolicy AwaitingRules { get; } = Unrestricted with { Revision = -1 };
 
-    public bool IsOpen => Rules.IsEmpty && this != Pending;
+    public bool IsUnrestricted => Rules.IsEmpty && this != AwaitingRules;
 
-    /// <summary>Returns the error to report if the caller lacks the required access, or null if access is allowed.</summary>
-    public ServerError? Objection(Caller caller, RequiredAccess access)
+    public ServerError? CheckAccess(Caller caller, RequiredAccess access)
     {
-        if (this == Pending)
-            return NotReceived;
-        if (access.IsOfSite && (ObjectionToKey(caller) ?? Invitations.Objection(caller)) is { } revoked)
+        if (this == AwaitingRules)
+            return RulesNotReceivedError;
+        if (access.IsSiteRight && (CheckKeyRevocation(caller) ?? Invitations.CheckCertificate(caller)) is { } revoked)
             return revoked;
-        if (IsOpen)
+        if (IsUnrestricted)
             return null;
         foreach (AccessRule rule in Rules)
         {
-            if (rule.Concerns(caller) && rule.Allows(access))
+            if (rule.AppliesTo(caller) && rule.Allows(access))
                 return null;
         }
 
-        if (access.IsOfSite)
-            return new ServerError(ErrorKind.PermissionDenied, caller.Problem ?? SiteLacks(caller, access.Right));
-        return caller.IsKnown
+        if (access.IsSiteRight)
+            return new ServerError(ErrorKind.PermissionDenied, caller.RefusalReason ?? DescribeMissingRight(caller, access.Right));
+        return caller.IsAuthenticated
             ? new ServerError(ErrorKind.RightMissing,
                 $"{caller} may not {access}; an administrator can allow it with `regatta access grant`")
-            : Unidentified(caller, access.ToString());
+            : UnauthenticatedError(caller, access.ToString());
     }
 
     /// <summary>
@@ -70,13 +69,12 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// allowed. Anonymous callers are allowed if there are no rules, or if a rule grants some right to everybody. Rights that are meant for
     /// sites do not count.
     /// </summary>
-    public ServerError? ObjectionToListing(Caller caller) => ObjectionToStranger(caller, Listing);
+    public ServerError? CheckListing(Caller caller) => CheckAuthenticated(caller, ListingActionText);
 
-    /// <summary>Like <see cref="ObjectionToListing"/>, with the action that the error names.</summary>
-    public ServerError? ObjectionToStranger(Caller caller, string action) => Rules.IsEmpty || caller.IsKnown
-        || Rules.Any(static rule => rule.Who == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
+    public ServerError? CheckAuthenticated(Caller caller, string action) => Rules.IsEmpty || caller.IsAuthenticated
+        || Rules.Any(static rule => rule.Principal == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
             ? null
-            : Unidentified(caller, action);
+            : UnauthenticatedError(caller, action);
 
     /// <summary>
     /// Admits an OpenID Connect user if a rule grants that user any right. An account alone must not give access, because Regatta's
@@ -86,17 +84,19 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     public Caller AdmitSignedIn(Caller user)
     {
         // Anyone can get a token for our audience from an issuer such as GitHub Actions, so only a rule for its name or group counts.
-        bool needsOwnRule = SignInNames.IsOfNamedIssuer(user.Name);
+        bool needsExplicitRule = OidcIdentityNames.IsFromNamedIssuer(user.Name);
         bool Admits(AccessRule rule) =>
-            (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user) && !(needsOwnRule && rule.Who == AccessRule.Everybody);
+            (rule.Rights & ~AccessRights.OfSites) != 0 && rule.AppliesTo(user)
+            && !(needsExplicitRule && rule.Principal == AccessRule.Everybody);
         // While there are no rules, admit other users. Everybody has access then anyway. The user must keep their identity, because an
         // anonymous caller cannot add or restore the first rules.
-        if (!user.IsKnown || (IsOpen && !needsOwnRule) || Rules.Any(Admits))
+        if (!user.IsAuthenticated || (IsUnrestricted && !needsExplicitRule) || Rules.Any(Admits))
             return user;
-        const int MostShown = 10;
-        string groups = string.Join(", ", user.Groups.Take(MostShown).Select(static group => AccessRule.GroupPrefix + group));
+        const int MaxGroupsShown = 10;
+        string groups = string.Join(", ", user.Groups.Take(MaxGroupsShown).Select(static group => AccessRule.GroupPrefix + group));
         return Caller.Refused(
-            $"you are signed in as {user} ({(groups.Length > 0 ? groups : "no groups")}{(user.Groups.Length > MostShown ? ", ..." : "")}), "
+            $"you are signed in as {user} "
+                + $"({(groups.Length > 0 ? groups : "no groups")}{(user.Groups.Length > MaxGroupsShown ? ", ..." : "")}), "
                 + "but no access rule names you; an administrator can add one with `regatta access grant`");
     }
 
@@ -104,19 +104,19 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// Returns an error if the caller would not be an administrator under the new rules, or null otherwise. This keeps a mistyped name from
     /// locking everybody out.
     /// </summary>
-    public static ServerError? LockOut(ImmutableArray<AccessRule> rules, Caller caller) =>
-        rules.Any(rule => rule.IsFullAdmin && rule.Concerns(caller))
+    public static ServerError? CheckAdminLockout(ImmutableArray<AccessRule> rules, Caller caller) =>
+        rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(caller))
             ? null
             : new ServerError(
                 ErrorKind.FailedPrecondition,
-                caller.IsKnown
+                caller.IsAuthenticated
                     ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, and let another "
                         + "administrator revoke it if you want to give it up"
                     : "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
                         + "(`regatta access token create YOU`), and grant that name admin on '*' first");
 
-    private static ServerError Unidentified(Caller caller, string purpose) => caller.Problem is { } problem
+    private static ServerError UnauthenticatedError(Caller caller, string action) => caller.RefusalReason is { } problem
         ? new ServerError(ErrorKind.IdentityRefused, problem)
         : new ServerError(
-            ErrorKind.IdentityMissing, $"authentication is required: identify yourself with a client certificate or a token to {purpose}");
+            ErrorKind.IdentityMissing, $"authentication is required: identify yourself with a client certificate or a token to {action}");
 }

@@ -13,13 +13,13 @@ using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
 
-/// <summary>The base type of stored access rules and tokens. <c>ToString</c> describes the record for operators.</summary>
+/// <summary>The base type of stored access rules and tokens. <c>AccessRecord</c> describes the record for operators.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
 {
     /// <summary>
-    /// The revision at which this access was granted, or 0 if that is the record's mod revision. <see cref="Revocations"/> sets it when it
-    /// rewrites the record, because rewriting changes the mod revision.
+    /// The revision at which this access was granted, or 0 if that is the record's mod revision. <see cref="RevocationReplay"/> sets it
+    /// when it rewrites the record, because rewriting changes the mod revision.
     /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public long Granted { get; init; }
@@ -82,73 +82,74 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 {
     public const int CurrentFormat = 1;
 
-    private static readonly byte[] Rules = "access/rule/"u8.ToArray();
-    private static readonly byte[] RulesEnd = "access/rule0"u8.ToArray();
-    private static readonly byte[] Tokens = "access/token/"u8.ToArray();
-    private static readonly byte[] TokensEnd = "access/token0"u8.ToArray();
-    private static readonly byte[] Invitations = "access/invitation/"u8.ToArray();
-    private static readonly byte[] InvitationsEnd = "access/invitation0"u8.ToArray();
-    private static readonly byte[] Placements = "access/site/"u8.ToArray();
-    private static readonly byte[] Revoked = "access/revoked/"u8.ToArray();
+    private static readonly byte[] RulePrefix = "access/rule/"u8.ToArray();
+    private static readonly byte[] RuleRangeEnd = "access/rule0"u8.ToArray();
+    private static readonly byte[] TokenPrefix = "access/token/"u8.ToArray();
+    private static readonly byte[] TokenRangeEnd = "access/token0"u8.ToArray();
+    private static readonly byte[] InvitationPrefix = "access/invitation/"u8.ToArray();
+    private static readonly byte[] InvitationRangeEnd = "access/invitation0"u8.ToArray();
+    private static readonly byte[] PlacementPrefix = "access/site/"u8.ToArray();
+    private static readonly byte[] RevokedKeyPrefix = "access/revoked/"u8.ToArray();
 
     /// <summary>
     /// Every transaction that changes a rule also writes this key. That makes concurrent changes conflict, so that they cannot combine to
     /// remove the last administrator.
     /// </summary>
-    public static byte[] VersionKey { get; } = "access/version"u8.ToArray();
+    public static byte[] RulesVersionKey { get; } = "access/version"u8.ToArray();
 
-    public static byte[] KeyOf(AccessRule rule) =>
-        [.. Rules, .. Encoding.ASCII.GetBytes(Hash([.. Encoding.UTF8.GetBytes($"{rule.Who}\0{rule.Tables}\0"), .. rule.Prefix.Span]))];
+    public static byte[] RuleKey(AccessRule rule) =>
+        [.. RulePrefix, .. Encoding.ASCII.GetBytes(
+            Hash([.. Encoding.UTF8.GetBytes($"{rule.Principal}\0{rule.TablePattern}\0"), .. rule.KeyPrefix.Span]))];
 
     /// <param name="id">See <see cref="StoredToken.Id"/>.</param>
-    public static byte[] KeyOfToken(string id) => [.. Tokens, .. Encoding.ASCII.GetBytes(id)];
+    public static byte[] TokenKey(string id) => [.. TokenPrefix, .. Encoding.ASCII.GetBytes(id)];
 
-    /// <summary>Returns the put that revokes the public key with the given hash.</summary>
-    public static TxnOp.Put RevokeKey(string hash) =>
-        new((byte[])[.. Revoked, .. Encoding.ASCII.GetBytes(hash)], Encode(new RevokedKeyRecord(CurrentFormat, hash)), WantPrevious: false);
+    public static TxnOp.Put RevokeKeyOp(string hash) =>
+        new((byte[])
+        [
+            .. RevokedKeyPrefix,
+            .. Encoding.ASCII.GetBytes(hash),
+        ], Encode(new RevokedKeyRecord(CurrentFormat, hash)), WantPrevious: false);
 
-    /// <summary>Returns the hash from a catalogue key of the form <c>access/revoked/HASH</c>, or null for any other key.</summary>
-    public static string? RevokedKeyIn(ReadOnlySpan<byte> key) =>
-        key.StartsWith(Revoked) ? Encoding.ASCII.GetString(key[Revoked.Length..]) : null;
+    public static string? ParseRevokedKeyHash(ReadOnlySpan<byte> key) =>
+        key.StartsWith(RevokedKeyPrefix) ? Encoding.ASCII.GetString(key[RevokedKeyPrefix.Length..]) : null;
 
     /// <summary>Whether a JSON entry in a backup's list of rules is a revoked key. See <see cref="IsPlacement"/>.</summary>
-    public static bool IsRevokedKey(string stored) => stored.Contains("\"revokedKey\":\"", StringComparison.Ordinal);
+    public static bool IsRevokedKey(string json) => json.Contains("\"revokedKey\":\"", StringComparison.Ordinal);
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static string DecodeRevokedKey(ReadOnlySpan<byte> json) =>
-        Decode(json, Default.RevokedKeyRecord).RevokedKey is var hash && RevokedKeys.IsHash(hash)
+        Decode(json, Default.RevokedKeyRecord).RevokedKey is var hash && RevokedKeyStore.IsHash(hash)
             ? hash
             : throw new InvalidDataException("the hash of a revoked key is malformed");
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
     public static ImmutableHashSet<string> ReadRevokedKeys(ITableView view)
     {
-        List<string> found = [];
-        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(Revoked));
+        List<string> hashes = [];
+        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(RevokedKeyPrefix));
         while (cursor.MoveNext())
-            found.Add(DecodeRevokedKey(cursor.Value));
-        return [.. found];
+            hashes.Add(DecodeRevokedKey(cursor.Value));
+        return [.. hashes];
     }
 
-    public static byte[] KeyOfPlacement(string sites) => [.. Placements, .. Encoding.UTF8.GetBytes(sites)];
+    public static byte[] PlacementKey(string sites) => [.. PlacementPrefix, .. Encoding.UTF8.GetBytes(sites)];
 
-    /// <summary>Returns the site name pattern from a key of the form <c>access/site/PATTERN</c>, or null for any other key.</summary>
-    public static string? SitesIn(ReadOnlySpan<byte> key) =>
-        key.StartsWith(Placements) ? Encoding.UTF8.GetString(key[Placements.Length..]) : null;
+    public static string? ParseSitePattern(ReadOnlySpan<byte> key) =>
+        key.StartsWith(PlacementPrefix) ? Encoding.UTF8.GetString(key[PlacementPrefix.Length..]) : null;
 
     /// <summary>
     /// Whether a JSON entry in a backup's list of rules is a placement (a site's list of allowed tables) rather than a rule. Searching the
     /// text for the property <c>only</c> is safe: quotes inside JSON strings are escaped, so a value cannot match.
     /// </summary>
-    public static bool IsPlacement(string stored) => stored.Contains("\"only\":[", StringComparison.Ordinal);
+    public static bool IsPlacement(string json) => json.Contains("\"only\":[", StringComparison.Ordinal);
 
-    /// <summary>Returns the put operation that adds or replaces a rule in the catalogue.</summary>
-    public static TxnOp.Put Put(AccessRule rule) => new(KeyOf(rule), Encode(rule), WantPrevious: false);
+    public static TxnOp.Put PutOp(AccessRule rule) => new(RuleKey(rule), Encode(rule), WantPrevious: false);
 
-    /// <summary>Returns the put that stores a placement, which limits sites to certain tables.</summary>
-    public static TxnOp.Put Put(Placement placement) => new(
-        KeyOfPlacement(placement.Sites),
-        Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables, placement.FormerTables)), WantPrevious: false);
+    public static TxnOp.Put PutOp(Placement placement) => new(
+        PlacementKey(placement.SitePattern),
+        Encode(new PlacementRecord(CurrentFormat, placement.SitePattern, placement.TablePatterns, placement.FormerTables)),
+        WantPrevious: false);
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static Placement DecodePlacement(ReadOnlySpan<byte> json)
@@ -160,34 +161,34 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
     public static ImmutableDictionary<string, Placement> ReadPlacements(ITableView view)
     {
-        List<Placement> found = [];
-        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(Placements));
+        List<Placement> placements = [];
+        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(PlacementPrefix));
         while (cursor.MoveNext())
-            found.Add(DecodePlacement(cursor.Value));
-        return found.ToImmutableDictionary(static placement => placement.Sites);
+            placements.Add(DecodePlacement(cursor.Value));
+        return placements.ToImmutableDictionary(static placement => placement.SitePattern);
     }
 
-    /// <param name="secretHash">The hash of the join token's secret, as returned by <see cref="HashOf"/>.</param>
-    public static byte[] KeyOfInvitation(string secretHash) => [.. Invitations, .. Encoding.ASCII.GetBytes(secretHash)];
+    /// <param name="secretHash">The hash of the join token's secret, as returned by <see cref="HashToken"/>.</param>
+    public static byte[] InvitationKey(string secretHash) => [.. InvitationPrefix, .. Encoding.ASCII.GetBytes(secretHash)];
 
     /// <summary>Hashes a token for storage. Tokens are long and random, so a fast, unsalted hash is enough.</summary>
-    public static string HashOf(string token) => Hash(Encoding.UTF8.GetBytes(token));
+    public static string HashToken(string token) => Hash(Encoding.UTF8.GetBytes(token));
 
     public static byte[] Encode(AccessRule rule) =>
-        Encode(new RuleRecord(CurrentFormat, rule.Who, rule.Tables, rule.Prefix.ToByteArray(), rule.Rights));
+        Encode(new RuleRecord(CurrentFormat, rule.Principal, rule.TablePattern, rule.KeyPrefix.ToByteArray(), rule.Rights));
 
-    public static byte[] EncodeToken(string who, DateTimeOffset created) => Encode(new TokenRecord(CurrentFormat, who, created));
+    public static byte[] EncodeToken(string owner, DateTimeOffset created) => Encode(new TokenRecord(CurrentFormat, owner, created));
 
     public static byte[] Encode(AccessRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default);
 
-    /// <summary>Whether a catalogue key holds an access rule, a bearer token or a join token.</summary>
-    public static bool IsRecord(ReadOnlySpan<byte> key) => key.StartsWith(Rules) || key.StartsWith(Tokens) || key.StartsWith(Invitations);
+    public static bool IsRuleOrTokenKey(ReadOnlySpan<byte> key) =>
+        key.StartsWith(RulePrefix) || key.StartsWith(TokenPrefix) || key.StartsWith(InvitationPrefix);
 
-    /// <param name="key">A catalogue key for which <see cref="IsRecord"/> is true.</param>
+    /// <param name="key">A catalogue key for which <see cref="IsRuleOrTokenKey"/> is true.</param>
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static AccessRecord Decode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
-        key.StartsWith(Rules) ? Decode(value, Default.RuleRecord)
-        : key.StartsWith(Invitations) ? Decode(value, Default.InvitationRecord)
+        key.StartsWith(RulePrefix) ? Decode(value, Default.RuleRecord)
+        : key.StartsWith(InvitationPrefix) ? Decode(value, Default.InvitationRecord)
         : Decode(value, Default.TokenRecord);
 
     /// <summary>Builds the access policy from all access records in the catalogue.</summary>
@@ -198,35 +199,36 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     {
         ImmutableArray<AccessRule>.Builder rules = ImmutableArray.CreateBuilder<AccessRule>();
         ImmutableArray<string>.Builder pending = ImmutableArray.CreateBuilder<string>();
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(Rules, RulesEnd)))
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(RulePrefix, RuleRangeEnd)))
         {
             while (cursor.MoveNext())
-                rules.Add(Noted(Decode(cursor.Value, Default.RuleRecord)).Rule);
+                rules.Add(TrackPending(Decode(cursor.Value, Default.RuleRecord)).Rule);
         }
 
         Dictionary<string, string> tokens = [];
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(Tokens, TokensEnd)))
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(TokenPrefix, TokenRangeEnd)))
         {
             while (cursor.MoveNext())
-                tokens[Encoding.ASCII.GetString(cursor.Key[Tokens.Length..])] = Noted(Decode(cursor.Value, Default.TokenRecord)).Who;
+                tokens[Encoding.ASCII.GetString(cursor.Key[TokenPrefix.Length..])] =
+                    TrackPending(Decode(cursor.Value, Default.TokenRecord)).Who;
         }
 
         List<(byte[] Key, InvitationRecord Record)> invitations = [];
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(Invitations, InvitationsEnd)))
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(InvitationPrefix, InvitationRangeEnd)))
         {
             while (cursor.MoveNext())
-                invitations.Add((cursor.Key.ToArray(), Noted(Decode(cursor.Value, Default.InvitationRecord))));
+                invitations.Add((cursor.Key.ToArray(), TrackPending(Decode(cursor.Value, Default.InvitationRecord))));
         }
 
         return new AccessPolicy(view.Revision, rules.DrainToImmutable(), tokens.ToFrozenDictionary())
         {
             Invitations = new SiteInvitations(invitations),
             PendingRevocations = pending.DrainToImmutable(),
-            Placements = ReadPlacements(view),
-            RevokedKeys = ReadRevokedKeys(view),
+            PlacementsBySitePattern = ReadPlacements(view),
+            RevokedKeyHashes = ReadRevokedKeys(view),
         };
 
-        T Noted<T>(T record)
+        T TrackPending<T>(T record)
             where T : AccessRecord
         {
             if (record.IsRevocationPending)
@@ -240,22 +242,21 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     {
         ReadOnlyMemory<byte> key = change.Keys().Start;
         TxnOp.Put? put = change as TxnOp.Put;
-        if (SitesIn(key.Span) is { } sites)
+        if (ParseSitePattern(key.Span) is { } sites)
         {
-            ImmutableDictionary<string, Placement> others = policy.Placements.Remove(sites);
-            return policy with { Placements = put is null ? others : others.Add(sites, DecodePlacement(put.Value.Span)) };
+            ImmutableDictionary<string, Placement> others = policy.PlacementsBySitePattern.Remove(sites);
+            return policy with { PlacementsBySitePattern = put is null ? others : others.Add(sites, DecodePlacement(put.Value.Span)) };
         }
 
-        if (RevokedKeyIn(key.Span) is { } hash)
-            return policy with { RevokedKeys = policy.RevokedKeys.Add(hash) };
-        if (!key.Span.StartsWith(Rules))
+        if (ParseRevokedKeyHash(key.Span) is { } hash)
+            return policy with { RevokedKeyHashes = policy.RevokedKeyHashes.Add(hash) };
+        if (!key.Span.StartsWith(RulePrefix))
             return policy;
-        ImmutableArray<AccessRule> kept = policy.Rules.RemoveAll(rule => key.Span.SequenceEqual(KeyOf(rule)));
-        return policy with { Rules = put is null ? kept : kept.Add(DecodeRule(put.Value.Span)) };
+        ImmutableArray<AccessRule> otherRules = policy.Rules.RemoveAll(rule => key.Span.SequenceEqual(RuleKey(rule)));
+        return policy with { Rules = put is null ? otherRules : otherRules.Add(DecodeRule(put.Value.Span)) };
     }
 
-    /// <summary>Returns the policy in the format in which backups store it.</summary>
-    public static AccessCopy Copy(AccessPolicy policy)
+    public static AccessCopy ToBackup(AccessPolicy policy)
     {
         AccessCopy copy = new()
         {
@@ -263,12 +264,13 @@ internal sealed partial class AccessRecords : JsonSerializerContext
             Tokens = { policy.Tokens },
         };
         // Revoked keys go with the rules, so that a version that does not know them refuses the rules too.
-        copy.Rules.AddRange(policy.RevokedKeys.Select(static hash => Encoding.UTF8.GetString(RevokeKey(hash).Value.Span)).Order());
+        copy.Rules.AddRange(policy.RevokedKeyHashes.Select(static hash => Encoding.UTF8.GetString(RevokeKeyOp(hash).Value.Span)).Order());
         // Placements go with the rules, so that no version restores a site's rights without its limit.
-        (policy.IsOpen ? copy.Placements : copy.Rules)
-            .AddRange(policy.Placements.Values.Select(static placement => Encoding.UTF8.GetString(Put(placement).Value.Span)).Order());
+        (policy.IsUnrestricted ? copy.Placements : copy.Rules)
+            .AddRange(policy.PlacementsBySitePattern.Values.Select(static placement => Encoding.UTF8.GetString(PutOp(placement).Value.Span))
+                .Order());
         foreach ((byte[] key, InvitationRecord record) in policy.Invitations.All)
-            copy.Invitations.Add(Encoding.ASCII.GetString(key.AsSpan(Invitations.Length)), Encoding.UTF8.GetString(Encode(record)));
+            copy.Invitations.Add(Encoding.ASCII.GetString(key.AsSpan(InvitationPrefix.Length)), Encoding.UTF8.GetString(Encode(record)));
         return copy;
     }
 

@@ -43,6 +43,5 @@ internal enum AccessRights
     /// <summary>The rights that apply only to staged tables.</summary>
     OfReleases = Release | Hotfix | Reject,
 
-    /// <summary>The rights that are granted to sites rather than to clients. <see cref="Admin"/> does not imply them.</summary>
     OfSites = Follow | Forward | Promote,
 }

@@ -5,12 +5,12 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Access;
 
 /// <summary>Grants an identity or a group rights on one or more tables, optionally only for a key prefix. Immutable.</summary>
-/// <param name="Who">An identity, <c>group:NAME</c>, or <see cref="Everybody"/>.</param>
-/// <param name="Tables">
+/// <param name="Principal">An identity, <c>group:NAME</c>, or <see cref="Everybody"/>.</param>
+/// <param name="TablePattern">
 /// A table name, or a name prefix followed by * for all tables with that prefix. A rule for a staged table covers its draft and rings.
 /// </param>
-/// <param name="Prefix">The rule covers only keys with this prefix; empty: all keys.</param>
-internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, AccessRights Rights)
+/// <param name="KeyPrefix">The rule covers only keys with this prefix; empty: all keys.</param>
+internal sealed record AccessRule(string Principal, string TablePattern, ByteString KeyPrefix, AccessRights Rights)
 {
     public const string GroupPrefix = "group:";
 
@@ -19,7 +19,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     /// <summary>Matches every caller, including anonymous ones.</summary>
     public const string Everybody = "*";
 
-    private static readonly (AccessRights Right, string Text)[] Names =
+    private static readonly (AccessRights Right, string Text)[] RightNames =
     [
         (AccessRights.Read, "read"), (AccessRights.Write, "write"), (AccessRights.Admin, "admin"),
         (AccessRights.Release, "release"), (AccessRights.Hotfix, "hotfix"), (AccessRights.Reject, "reject"),
@@ -27,21 +27,21 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     ];
 
     /// <summary>Whether this rule grants admin on all tables. A non-empty set of rules must contain at least one such rule.</summary>
-    public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && Tables == AllTables && Prefix.IsEmpty;
+    public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && TablePattern == AllTables && KeyPrefix.IsEmpty;
 
     /// <summary>Formats rights as the comma-separated list that `regatta access grant` accepts.</summary>
-    public static string Text(AccessRights rights) =>
-        string.Join(',', Names.Where(name => rights.HasFlag(name.Right)).Select(static name => name.Text));
+    public static string FormatRights(AccessRights rights) =>
+        string.Join(',', RightNames.Where(name => rights.HasFlag(name.Right)).Select(static name => name.Text));
 
-    public bool Concerns(Caller caller)
+    public bool AppliesTo(Caller caller)
     {
-        if (Who == Everybody)
+        if (Principal == Everybody)
             return true;
-        if (!Who.StartsWith(GroupPrefix, StringComparison.Ordinal))
-            return caller.Name == Who;
+        if (!Principal.StartsWith(GroupPrefix, StringComparison.Ordinal))
+            return caller.Name == Principal;
         foreach (string group in caller.Groups)
         {
-            if (Who.AsSpan(GroupPrefix.Length).SequenceEqual(group))
+            if (Principal.AsSpan(GroupPrefix.Length).SequenceEqual(group))
                 return true;
         }
 
@@ -49,53 +49,52 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     }
 
     public bool Allows(RequiredAccess access) =>
-        (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.IsOfSite))
+        (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.IsSiteRight))
         && CoversTable(access.Table) && CoversKeys(access.Keys);
 
-    /// <summary>Returns why the rule is invalid, or null if it is valid.</summary>
-    public string? Problem()
+    public string? Validate()
     {
-        if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
+        if (Principal.Length == 0 || Principal == GroupPrefix || Principal.Any(char.IsControl))
             return "a rule must name an identity, group:NAME, or * for everybody";
-        bool isForSignIn = SignInNames.IsReserved(Who.StartsWith(GroupPrefix, StringComparison.Ordinal) ? Who[GroupPrefix.Length..] : Who);
-        if (isForSignIn && Who.EndsWith('*'))
+        bool isForSignIn = OidcIdentityNames.IsReserved(
+            Principal.StartsWith(GroupPrefix, StringComparison.Ordinal) ? Principal[GroupPrefix.Length..] : Principal);
+        if (isForSignIn && Principal.EndsWith('*'))
             return "names of users and groups cannot have wildcards: name one user or group";
         if (isForSignIn && (Rights & AccessRights.OfSites) != 0)
             return "follow, forward and promote are rights of sites, and cannot be granted to users who sign in";
-        string table = StagedName.TableOf(Tables);
-        if (StagedName.IsRing(Tables))
+        string table = StagedTableNames.TableOf(TablePattern);
+        if (StagedTableNames.IsRing(TablePattern))
             return "a rule cannot name a ring: name its table, which covers all rings and the draft";
-        if (Tables != AllTables && TableName.Problem(Tables.EndsWith('*') ? Tables[..^1] : table) is { } problem)
+        if (TablePattern != AllTables && TableName.Validate(TablePattern.EndsWith('*') ? TablePattern[..^1] : table) is { } problem)
             return $"tables must be a table's name, a prefix followed by *, or *: {problem}";
         if (Rights == AccessRights.None)
             return "a rule must allow read, write, admin, release, hotfix, reject, follow, forward or promote";
-        if ((Rights & AccessRights.OfReleases) != 0 && StagedName.IsDraft(Tables))
+        if ((Rights & AccessRights.OfReleases) != 0 && StagedTableNames.IsDraft(TablePattern))
             return $"release, hotfix and reject do not apply to a draft: grant them on '{table}'";
-        if (Rights.HasFlag(AccessRights.Release) && !Prefix.IsEmpty)
+        if (Rights.HasFlag(AccessRights.Release) && !KeyPrefix.IsEmpty)
             return "the right to release applies to whole tables: leave the prefix out";
-        if ((Rights & AccessRights.OfSites) != 0 && (Tables != AllTables || !Prefix.IsEmpty))
+        if ((Rights & AccessRights.OfSites) != 0 && (TablePattern != AllTables || !KeyPrefix.IsEmpty))
             return "follow, forward and promote apply to all tables: write '*', and leave the prefix out";
-        return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin applies to whole tables: leave the prefix out" : null;
+        return Rights.HasFlag(AccessRights.Admin) && !KeyPrefix.IsEmpty ? "admin applies to whole tables: leave the prefix out" : null;
     }
 
-    /// <summary>Formats the rule for the audit log.</summary>
-    public override string ToString() => $"{Who} {Tables} {Text(Rights)}"
-        + (Prefix.IsEmpty ? "" : $" with the prefix {Prefix.ToStringUtf8()}");
+    public override string ToString() => $"{Principal} {TablePattern} {FormatRights(Rights)}"
+        + (KeyPrefix.IsEmpty ? "" : $" with the prefix {KeyPrefix.ToStringUtf8()}");
 
-    private bool CoversTable(string table) => Tables.EndsWith('*')
-        ? table.AsSpan().StartsWith(Tables.AsSpan(0, Tables.Length - 1))
-        : Tables == table || Tables == StagedName.TableOf(table);
+    private bool CoversTable(string table) => TablePattern.EndsWith('*')
+        ? table.AsSpan().StartsWith(TablePattern.AsSpan(0, TablePattern.Length - 1))
+        : TablePattern == table || TablePattern == StagedTableNames.TableOf(table);
 
     private bool CoversKeys(KeyRange keys)
     {
-        ReadOnlySpan<byte> prefix = Prefix.Span;
+        ReadOnlySpan<byte> prefix = KeyPrefix.Span;
         if (prefix.IsEmpty || keys.IsEmpty)
             return true;
         if (!keys.Start.Span.StartsWith(prefix))
             return false;
         // `end` is the first key that sorts after all keys with the prefix, such as "b" for the prefix "a". The range may end there,
         // because its end is exclusive. If the prefix consists only of 0xFF bytes, no such key exists and `end` is empty.
-        ReadOnlySpan<byte> end = KeyRange.WithPrefix(Prefix.Memory).End.Span;
+        ReadOnlySpan<byte> end = KeyRange.WithPrefix(KeyPrefix.Memory).End.Span;
         return keys.Kind switch
         {
             KeyRangeKind.Single => true,

@@ -18,7 +18,7 @@ internal sealed record AuditEntry(
     DateTimeOffset Time, string Node, string Who, string From, string Call, string Table, string Result, string? Reason, string? Access,
     int? Omitted = null)
 {
-    private const int MostLetters = 300;
+    private const int MaxFieldLength = 300;
 
     /// <summary>
     /// The name of the calling site, from its node's certificate. A relayed call is shown as "ORIGIN via RELAY". Null for a client's call,
@@ -36,23 +36,23 @@ internal sealed record AuditEntry(
     /// Returns a copy that records the error. Only the first line of the error message is kept, because later lines may quote keys and
     /// values.
     /// </summary>
-    public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message.Split('\n')[0] };
+    public AuditEntry WithError(ServerError error) =>
+        this with { Result = error.GeneralKind.ToString(), Reason = error.Message.Split('\n')[0] };
 
     /// <summary>Returns a copy with long fields truncated. They contain text from the request, which a client can make very long.</summary>
-    public AuditEntry Short() => this with
+    public AuditEntry TruncateFields() => this with
     {
-        Who = Cut(Who)!,
+        Who = Truncate(Who)!,
         // Only the last site is authenticated, so keep the end.
-        Site = Site?.Length > MostLetters ? "..." + Site[^MostLetters..] : Site,
-        Table = Cut(Table)!,
-        Reason = Cut(Reason),
-        Access = Cut(Access),
+        Site = Site?.Length > MaxFieldLength ? "..." + Site[^MaxFieldLength..] : Site,
+        Table = Truncate(Table)!,
+        Reason = Truncate(Reason),
+        Access = Truncate(Access),
     };
 
-    private static string? Cut(string? text) => text?.Length > MostLetters ? text[..MostLetters] + "..." : text;
+    private static string? Truncate(string? text) => text?.Length > MaxFieldLength ? text[..MaxFieldLength] + "..." : text;
 }
 
-/// <summary>The generated JSON serializer for lines of the audit log.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
 [JsonSerializable(typeof(AuditEntry))]

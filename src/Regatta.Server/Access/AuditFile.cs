@@ -8,21 +8,21 @@ internal sealed partial class AuditFile(string path, long maxBytes, ILogger logg
 {
     private const int BatchBytes = 64 << 10;
 
-    private readonly MemoryStream _batch = new();
+    private readonly MemoryStream _unflushedLines = new();
     private FileStream? _file;
-    private long _written;
+    private long _fileBytes;
     private bool _hasFailed;
 
     /// <summary>Always false for a pipe or a terminal, which is never rotated.</summary>
-    public bool IsHalfFull => _written >= maxBytes / 2;
+    public bool IsHalfFull => _fileBytes >= maxBytes / 2;
 
     /// <exception cref="IOException">The file cannot be opened for writing.</exception>
     /// <exception cref="UnauthorizedAccessException">The process lacks permission to write the file.</exception>
     public FileStream Open()
     {
         _file = FileModes.OpenPrivate(path, FileMode.Append, FileShare.Read | FileShare.Delete);
-        _written = _file.CanSeek ? _file.Length : 0;
-        if (IsRegular(_file))
+        _fileBytes = _file.CanSeek ? _file.Length : 0;
+        if (IsRegularFile(_file))
             MakePrivate(path);
         if (File.Exists(path + ".1"))
             MakePrivate(path + ".1");
@@ -31,28 +31,28 @@ internal sealed partial class AuditFile(string path, long maxBytes, ILogger logg
 
     public void Add(ReadOnlySpan<byte> line)
     {
-        _batch.Write(line);
-        _batch.WriteByte((byte)'\n');
-        if (_batch.Length >= BatchBytes)
+        _unflushedLines.Write(line);
+        _unflushedLines.WriteByte((byte)'\n');
+        if (_unflushedLines.Length >= BatchBytes)
             Flush();
     }
 
     /// <summary>Writes the added lines. If that fails, logs the failure and drops them, so that the node keeps serving.</summary>
     public void Flush()
     {
-        if (_batch.Length == 0)
+        if (_unflushedLines.Length == 0)
             return;
         try
         {
             FileStream file = _file ?? Open();
-            _batch.WriteTo(file);
-            _written = file.CanSeek ? file.Length : 0;
-            if (_written >= maxBytes)
+            _unflushedLines.WriteTo(file);
+            _fileBytes = file.CanSeek ? file.Length : 0;
+            if (_fileBytes >= maxBytes)
             {
                 file.Dispose();
                 _file = null;
                 File.Move(path, path + ".1", overwrite: true);
-                _written = 0;
+                _fileBytes = 0;
             }
 
             _hasFailed = false;
@@ -64,17 +64,17 @@ internal sealed partial class AuditFile(string path, long maxBytes, ILogger logg
             _hasFailed = true;
         }
 
-        _batch.SetLength(0);
+        _unflushedLines.SetLength(0);
     }
 
     public void Dispose()
     {
         _file?.Dispose();
-        _batch.Dispose();
+        _unflushedLines.Dispose();
     }
 
     /// <summary>A device such as /dev/null must keep its permissions. It looks like an empty file, but cannot be truncated.</summary>
-    private static bool IsRegular(FileStream file)
+    private static bool IsRegularFile(FileStream file)
     {
         try
         {

@@ -14,40 +14,41 @@ namespace Regatta.Server.Access;
 /// </remarks>
 internal sealed class AuditLog : IAsyncDisposable
 {
-    private const long MaxBytes = 64L << 20;
-    private const int MaxWaiting = 10_000;
+    private const long MaxFileBytes = 64L << 20;
+    private const int MaxQueuedLines = 10_000;
 
     // Refused calls that are logged per second. Anonymous and identified callers count separately, so that strangers cannot hide others.
-    private const int MostRefused = 10;
+    private const int MaxRefusalsPerSecond = 10;
 
-    private const int MostRoutines = 10_000;
+    private const int MaxTrackedRoutineCalls = 10_000;
 
-    private static readonly TimeSpan RoutineInterval = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan RoutineCallLogInterval = TimeSpan.FromMinutes(10);
 
-    private readonly AuditFile _main;
-    private readonly AuditFile _refused;
-    private readonly AuditFile _untrusted;
-    private readonly Channel<Line> _lines = Channel.CreateBounded<Line>(new BoundedChannelOptions(MaxWaiting) { SingleReader = true });
+    private readonly AuditFile _mainFile;
+    private readonly AuditFile _refusedCallsFile;
+    private readonly AuditFile _untrustedCallsFile;
+    private readonly Channel<QueuedAuditLine> _writeQueue =
+        Channel.CreateBounded<QueuedAuditLine>(new BoundedChannelOptions(MaxQueuedLines) { SingleReader = true });
     private readonly Lock _gate = new();
-    private readonly Dictionary<Routine, (DateTimeOffset Written, int Omitted)> _routines = [];
-    private readonly Dictionary<bool, (long Second, int Count, int Omitted)> _refusals = [];
-    private readonly Task _writing;
+    private readonly Dictionary<RoutineCallKey, (DateTimeOffset Written, int Omitted)> _lastLoggedRoutineCalls = [];
+    private readonly Dictionary<bool, (long Second, int Count, int Omitted)> _refusalRateByIsAnonymous = [];
+    private readonly Task _writeLoop;
 
     /// <param name="path">The file; appended to if it exists.</param>
-    /// <param name="withWrites">Whether to also record puts, deletes and transactions.</param>
+    /// <param name="includesWrites">Whether to also record puts, deletes and transactions.</param>
     /// <exception cref="IOException">The file cannot be opened for writing.</exception>
     /// <exception cref="UnauthorizedAccessException">The process lacks permission to write the file.</exception>
-    public AuditLog(string path, bool withWrites, ILogger<AuditLog> logger)
+    public AuditLog(string path, bool includesWrites, ILogger<AuditLog> logger)
     {
-        WithWrites = withWrites;
-        _main = new AuditFile(path, MaxBytes, logger);
-        _refused = new AuditFile(path + ".refused", MaxBytes, logger);
-        _untrusted = new AuditFile(path + ".untrusted", MaxBytes, logger);
-        _main.Open();
-        _writing = Task.Run(WriteAllAsync);
+        IncludesWrites = includesWrites;
+        _mainFile = new AuditFile(path, MaxFileBytes, logger);
+        _refusedCallsFile = new AuditFile(path + ".refused", MaxFileBytes, logger);
+        _untrustedCallsFile = new AuditFile(path + ".untrusted", MaxFileBytes, logger);
+        _mainFile.Open();
+        _writeLoop = Task.Run(WriteAllAsync);
     }
 
-    public bool WithWrites { get; }
+    public bool IncludesWrites { get; }
 
     /// <summary>
     /// Records a refused call. Refusals above the rate limit are only counted, and the next logged refusal reports the count.
@@ -57,10 +58,11 @@ internal sealed class AuditLog : IAsyncDisposable
         lock (_gate)
         {
             bool isAnonymous = entry is { Who: "", Site: null or "" };
-            (long last, int count, int omitted) = _refusals.GetValueOrDefault(isAnonymous);
+            (long lastSecond, int count, int omitted) = _refusalRateByIsAnonymous.GetValueOrDefault(isAnonymous);
             long second = entry.Time.ToUnixTimeSeconds();
-            count = second == last ? count + 1 : 1;
-            _refusals[isAnonymous] = (second, count, count <= MostRefused && TryAdd(entry, omitted, _refused) ? 0 : omitted + 1);
+            count = second == lastSecond ? count + 1 : 1;
+            _refusalRateByIsAnonymous[isAnonymous] =
+                (second, count, count <= MaxRefusalsPerSecond && TryAdd(entry, omitted, _refusedCallsFile) ? 0 : omitted + 1);
         }
     }
 
@@ -71,60 +73,66 @@ internal sealed class AuditLog : IAsyncDisposable
     /// <param name="site">The name in the calling node's certificate. A relay can vary <see cref="AuditEntry.Site"/> at will.</param>
     public void AddRoutine(AuditEntry entry, string? site)
     {
-        Routine key = new(site, entry.From[..Math.Max(0, entry.From.LastIndexOf(':'))], entry.Call, entry.Result);
+        RoutineCallKey key = new(site, entry.From[..Math.Max(0, entry.From.LastIndexOf(':'))], entry.Call, entry.Result);
         lock (_gate)
         {
-            if (!_routines.TryGetValue(key, out (DateTimeOffset Written, int Omitted) last) && _routines.Count >= MostRoutines)
-                _routines.Clear();
-            bool isWritten = (entry.Time - last.Written).Duration() >= RoutineInterval && TryAdd(entry, last.Omitted, _untrusted);
-            _routines[key] = isWritten ? (entry.Time, 0) : (last.Written, last.Omitted + 1);
+            if (!_lastLoggedRoutineCalls.TryGetValue(key, out (DateTimeOffset Written, int Omitted) last)
+                && _lastLoggedRoutineCalls.Count >= MaxTrackedRoutineCalls)
+                _lastLoggedRoutineCalls.Clear();
+            bool isWritten = (entry.Time - last.Written).Duration() >= RoutineCallLogInterval
+                && TryAdd(entry, last.Omitted, _untrustedCallsFile);
+            _lastLoggedRoutineCalls[key] = isWritten ? (entry.Time, 0) : (last.Written, last.Omitted + 1);
         }
     }
 
-    /// <summary>Queues an entry, waiting if the queue is full. If <c>waits</c> is true, also waits until the line is written.</summary>
+    /// <summary>
+    /// Queues an entry, waiting if the queue is full. If <c>waitForWrite</c> is true, also waits until the line is written.
+    /// </summary>
     /// <param name="isTrusted">Whether the line may cause a rotation of the main file.</param>
-    public async Task AddAsync(AuditEntry entry, bool waits, bool isTrusted)
+    public async Task AddAsync(AuditEntry entry, bool waitForWrite, bool isTrusted)
     {
-        TaskCompletionSource? written = waits ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;
-        await _lines.Writer.WriteAsync(new Line(entry.Short(), isTrusted ? _main : _untrusted, written));
+        TaskCompletionSource? written = waitForWrite ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;
+        await _writeQueue.Writer.WriteAsync(
+            new QueuedAuditLine(entry.TruncateFields(), isTrusted ? _mainFile : _untrustedCallsFile, written));
         if (written is not null)
             await written.Task;
     }
 
     public async ValueTask DisposeAsync()
     {
-        _lines.Writer.Complete();
-        await _writing;
-        _main.Dispose();
-        _refused.Dispose();
-        _untrusted.Dispose();
+        _writeQueue.Writer.Complete();
+        await _writeLoop;
+        _mainFile.Dispose();
+        _refusedCallsFile.Dispose();
+        _untrustedCallsFile.Dispose();
     }
 
-    private bool TryAdd(AuditEntry entry, int omitted, AuditFile overflow) =>
-        _lines.Writer.TryWrite(new Line(entry.Short() with { Omitted = omitted > 0 ? omitted : null }, overflow, Written: null));
+    private bool TryAdd(AuditEntry entry, int omitted, AuditFile overflowFile) =>
+        _writeQueue.Writer.TryWrite(
+            new QueuedAuditLine(entry.TruncateFields() with { Omitted = omitted > 0 ? omitted : null }, overflowFile, Written: null));
 
     private async Task WriteAllAsync()
     {
-        while (await _lines.Reader.WaitToReadAsync())
+        while (await _writeQueue.Reader.WaitToReadAsync())
         {
-            while (_lines.Reader.TryRead(out Line next))
+            while (_writeQueue.Reader.TryRead(out QueuedAuditLine line))
             {
-                AuditFile file = _main.IsHalfFull ? next.Overflow : _main;
-                file.Add(JsonSerializer.SerializeToUtf8Bytes(next.Entry, AuditJson.Default.AuditEntry));
-                if (next.Written is null)
+                AuditFile file = _mainFile.IsHalfFull ? line.OverflowFile : _mainFile;
+                file.Add(JsonSerializer.SerializeToUtf8Bytes(line.Entry, AuditJson.Default.AuditEntry));
+                if (line.Written is null)
                     continue;
                 file.Flush();
-                next.Written.SetResult();
+                line.Written.SetResult();
             }
 
-            _main.Flush();
-            _refused.Flush();
-            _untrusted.Flush();
+            _mainFile.Flush();
+            _refusedCallsFile.Flush();
+            _untrustedCallsFile.Flush();
         }
     }
 
-    /// <param name="Overflow">The file that takes the line if the main file is half full.</param>
-    private readonly record struct Line(AuditEntry Entry, AuditFile Overflow, TaskCompletionSource? Written);
+    /// <param name="OverflowFile">The file that takes the line if the main file is half full.</param>
+    private readonly record struct QueuedAuditLine(AuditEntry Entry, AuditFile OverflowFile, TaskCompletionSource? Written);
 
-    private readonly record struct Routine(string? Site, string Host, string Call, string Result);
+    private readonly record struct RoutineCallKey(string? Site, string Host, string Call, string Result);
 }

@@ -13,7 +13,7 @@ internal sealed partial class Authorizer
         // The right must come from the certificate. Otherwise an edge site could combine its own certificate with a token that it has seen.
         // Without rules, a token that identifies nobody can be tables.token.
         if (!options.RequiresAdminCertificate
-            || (call.Identity.KeyHash is not null && (call.BearerToken is null || (!HasRules && !CallerOf(call).IsKnown))))
+            || (call.Identity.KeyHash is not null && (call.BearerToken is null || (!HasRules && !GetCaller(call).IsAuthenticated))))
             return;
         // PERMISSION_DENIED tells `regatta backup restore` that the site has rules, and that it can go on without those of the backup.
         throw new ServerException(
@@ -23,23 +23,22 @@ internal sealed partial class Authorizer
     }
 
     /// <summary>Refuses to create a credential that would outlive the caller's token. Authorize the call first.</summary>
-    /// <param name="expires">When the new credential expires, or null if it never does.</param>
-    /// <param name="what">The new credential, for the error message.</param>
-    public void ThrowIfOutlivesCaller(Call call, DateTimeOffset? expires, string what)
+    /// <param name="expiresAt">When the new credential expires, or null if it never does.</param>
+    /// <param name="credential">The new credential, for the error message.</param>
+    public void ThrowIfOutlivesCaller(Call call, DateTimeOffset? expiresAt, string credential)
     {
-        Caller caller = CallerOf(call);
+        Caller caller = GetCaller(call);
         // A token that has become invalid since the call was authorized must not pass for a permanent one.
-        if (caller.Problem is { } problem && HasRules)
+        if (caller.RefusalReason is { } problem && HasRules)
             throw new ServerException(ErrorKind.IdentityRefused, problem);
-        ThrowIfOutlives(caller.Expires, expires, what);
+        ThrowIfOutlives(caller.ExpiresAt, expiresAt, credential);
     }
 
-    /// <summary>Like <see cref="ThrowIfOutlivesCaller"/>, given the expiry of the caller's token.</summary>
-    public static void ThrowIfOutlives(DateTimeOffset? callerExpires, DateTimeOffset? expires, string what)
+    public static void ThrowIfOutlives(DateTimeOffset? callerExpiresAt, DateTimeOffset? expiresAt, string credential)
     {
-        if (callerExpires is { } end && (expires is null || expires > end))
+        if (callerExpiresAt is { } end && (expiresAt is null || expiresAt > end))
             throw ServerError.Precondition(
-                $"{what} would outlive your own token, which expires at {end:u}; nothing was changed. "
+                $"{credential} would outlive your own token, which expires at {end:u}; nothing was changed. "
                     + "Use a client certificate or a permanent token").ToException();
     }
 }

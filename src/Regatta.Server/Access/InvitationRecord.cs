@@ -23,17 +23,19 @@ internal sealed record InvitationRecord(
     : AccessRecord(Format, Who)
 {
     // The mark is part of KeyHash, so that the hash matches no key, even at a node of a version that does not know the mark.
-    private const string RestoredMark = "restored:";
+    private const string RestoredPrefix = "restored:";
 
     /// <summary>Whether the key comes from a backup. It is refused until an operator admits it, as it might have been revoked.</summary>
     [JsonIgnore]
-    public bool AwaitsAdmission => KeyHash.StartsWith(RestoredMark, StringComparison.Ordinal);
+    public bool AwaitsAdmission => KeyHash.StartsWith(RestoredPrefix, StringComparison.Ordinal);
 
     /// <summary>The record that a restore installs. It voids an unused token, which might have been used since the backup.</summary>
-    public InvitationRecord Restored() =>
-        new(Format, Who, Hosts, Upstream, Expires, Recovery: -1, KeyHash.Length == 0 || AwaitsAdmission ? KeyHash : RestoredMark + KeyHash);
+    public InvitationRecord AsRestored() =>
+        new(Format, Who, Hosts, Upstream, Expires, Recovery: -1, KeyHash.Length == 0 || AwaitsAdmission
+            ? KeyHash
+            : RestoredPrefix + KeyHash);
 
-    public InvitationRecord Admitted() => AwaitsAdmission ? this with { KeyHash = KeyHash[RestoredMark.Length..] } : this;
+    public InvitationRecord AsAdmitted() => AwaitsAdmission ? this with { KeyHash = KeyHash[RestoredPrefix.Length..] } : this;
 
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the join token of {Who} until {Expires:u}");
 }

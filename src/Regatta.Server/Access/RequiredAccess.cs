@@ -10,20 +10,18 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
 {
     public static readonly KeyRange AllKeys = KeyRange.From(new byte[1]);
 
-    /// <summary>The access needed to administer the whole site: admin on all tables.</summary>
     public static readonly RequiredAccess SiteAdmin = new(AccessRights.Admin, AccessRule.AllTables, AllKeys);
 
     /// <summary>The lease id to show in the error message, if the call accesses the keys through a lease. Otherwise 0.</summary>
-    public long Lease { get; init; }
+    public long LeaseId { get; init; }
 
     /// <summary>Whether this right is required of the calling site, rather than of the client on whose behalf the site calls.</summary>
-    public bool IsOfSite => (Right & AccessRights.OfSites) != 0;
+    public bool IsSiteRight => (Right & AccessRights.OfSites) != 0;
 
     /// <summary>Returns a requirement that the calling site has the given right on all tables.</summary>
     /// <param name="right">One of <see cref="AccessRights.OfSites"/>: follow, forward or promote.</param>
-    public static RequiredAccess OfSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
+    public static RequiredAccess ForSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
-    /// <summary>The access that a site needs to replicate any data of a table.</summary>
     public static RequiredAccess Replicate(string table) => new(AccessRights.Follow, table, AllKeys);
 
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
@@ -35,26 +33,26 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// Creates a requirement that is met if the caller has the right on any part of the table. It uses an empty key range, which matches
     /// every rule's key prefix.
     /// </summary>
-    public static RequiredAccess Any(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
+    public static RequiredAccess OnAnyKey(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
 
     /// <summary>The rights that a command needs, including the right to read whatever its reply can reveal.</summary>
-    public static IEnumerable<RequiredAccess> Of(string table, TableCommand command) => command switch
+    public static IEnumerable<RequiredAccess> For(string table, TableCommand command) => command switch
     {
         PutCommand put => Write(table, KeyRange.Single(put.Key), put.WantPrevious),
         DeleteRangeCommand delete => Write(table, delete.Range, delete.WantPrevious || delete.WantCount),
         TxnCommand txn => txn.AllCompares.Select(compare => new RequiredAccess(AccessRights.Read, table, compare.Keys))
-            .Concat(txn.Operations.SelectMany(operation => Of(table, operation, txn.IsEtcd)))
-            .DefaultIfEmpty(Any(AccessRights.Read, table)),
-        // Access to a lease's keys is checked later by LeaseAccess, because only the leader site knows all of those keys.
-        GrantLeaseCommand or RevokeLeaseCommand => [Any(AccessRights.Write, table)],
+            .Concat(txn.Operations.SelectMany(operation => For(table, operation, txn.IsEtcd)))
+            .DefaultIfEmpty(OnAnyKey(AccessRights.Read, table)),
+        // Access to a lease's keys is checked later by LeaseAuthorizer, because only the leader site knows all of those keys.
+        GrantLeaseCommand or RevokeLeaseCommand => [OnAnyKey(AccessRights.Write, table)],
         _ => [Admin(table)],
     };
 
-    public static IEnumerable<RequiredAccess> Of(string table, Query query) => query switch
+    public static IEnumerable<RequiredAccess> For(string table, Query query) => query switch
     {
         Query.Paged paged => [new RequiredAccess(AccessRights.Read, table, paged.Range.Keys)],
         Query.Sorted sorted => [new RequiredAccess(AccessRights.Read, table, sorted.Selection.Keys)],
-        _ => Of(table, ((Query.Transaction)query).Command),
+        _ => For(table, ((Query.Transaction)query).Command),
     };
 
     public static RequiredAccess[] Write(string table, KeyRange keys, bool alsoReads) =>
@@ -68,19 +66,19 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
             AccessRights.Follow => "replicate",
             AccessRights.Release => "release changes to",
             AccessRights.Reject => "reject releases of",
-            _ => AccessRule.Text(Right),
+            _ => AccessRule.FormatRights(Right),
         };
         // Truncate the table name. A client can send a very long one, and the error message must fit in a response header.
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
         return Table == AccessRule.AllTables ? $"{right} all tables"
             : Right is AccessRights.Admin or AccessRights.Follow or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"
-            : Lease != 0 ? $"{right} all keys of lease {Lease:x} in table '{table}'"
+            : LeaseId != 0 ? $"{right} all keys of lease {LeaseId:x} in table '{table}'"
             : $"{right} these keys of table '{table}'";
     }
 
     // Asking for the number of deleted keys normally requires read access. Deletes with etcd semantics are exempt, because they always
     // return that number.
-    private static RequiredAccess[] Of(string table, TxnOp operation, bool isEtcd) => operation switch
+    private static RequiredAccess[] For(string table, TxnOp operation, bool isEtcd) => operation switch
     {
         TxnOp.Put put => Write(table, put.Keys(), put.WantPrevious),
         TxnOp.DeleteRange delete => Write(table, delete.Keys, delete.WantPrevious || (delete.WantCount && !isEtcd)),

@@ -5,10 +5,10 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Access;
 
 /// <summary>The invitations (join token records) of all sites at one revision of the catalogue. Immutable and thread-safe.</summary>
-/// <param name="stored">The invitation records, each with its catalogue key.</param>
-internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord Record)> stored)
+/// <param name="entries">The invitation records, each with its catalogue key.</param>
+internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord Record)> entries)
 {
-    private readonly ILookup<string, (byte[] Key, InvitationRecord Record)> _bySite = stored.ToLookup(static one => one.Record.Who);
+    private readonly ILookup<string, (byte[] Key, InvitationRecord Record)> _bySite = entries.ToLookup(static entry => entry.Record.Who);
 
     public static SiteInvitations None { get; } = new([]);
 
@@ -16,39 +16,38 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
 
     public IEnumerable<string> Sites => _bySite.Select(static site => site.Key).Order(StringComparer.Ordinal);
 
-    /// <summary>The sites with a key that <see cref="InvitationRecord.AwaitsAdmission"/>.</summary>
-    public IEnumerable<string> Waiting => field ??= [.. Sites.Where(site => Of(site).Any(static record => record.AwaitsAdmission))];
+    public IEnumerable<string> SitesAwaitingAdmission =>
+        field ??= [.. Sites.Where(site => ForSite(site).Any(static record => record.AwaitsAdmission))];
 
-    private IEnumerable<(string Site, string KeyHash)> Keys => All.Select(static one => (one.Record.Who, one.Record.KeyHash));
+    private IEnumerable<(string Site, string KeyHash)> Keys => All.Select(static entry => (entry.Record.Who, entry.Record.KeyHash));
 
-    public static string NotAdmitted(string site) => $"site '{site}' has not been admitted since the leader site was rebuilt from a "
+    public static string NotAdmittedMessage(string site) => $"site '{site}' has not been admitted since the leader site was rebuilt from a "
         + $"backup; unless it was revoked after that backup, an administrator can run `regatta site invite {site} --admit`";
 
-    public IEnumerable<InvitationRecord> Of(string site) => _bySite[site].Select(static one => one.Record);
+    public IEnumerable<InvitationRecord> ForSite(string site) => _bySite[site].Select(static entry => entry.Record);
 
     /// <summary>
     /// Returns the operations that delete a site's invitations from the catalogue. Applying them revokes the site's join tokens and the
     /// certificates issued for those tokens.
     /// </summary>
-    public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
+    public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static entry => TableCatalogue.Delete(entry.Key));
 
-    /// <summary>Returns the operations that make a site's restored keys valid again.</summary>
     public IEnumerable<TxnOp> Admit(string site) => _bySite[site].Where(static entry => entry.Record.AwaitsAdmission)
-        .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record.Admitted()), WantPrevious: false));
+        .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record.AsAdmitted()), WantPrevious: false));
 
     /// <summary>
     /// Returns why a site's certificate is rejected, or null if it is accepted. Creating a join token reserves the site's name for
     /// certificates that were issued for its join tokens. Any other site certificate with that name is rejected, no matter which CA signed
     /// it.
     /// </summary>
-    /// <param name="site">See <see cref="Call.Site"/>.</param>
-    public ServerError? Objection(Caller? site) => site is null || Admits(site)
+    /// <param name="site">See <see cref="Call.CallingSite"/>.</param>
+    public ServerError? CheckCertificate(Caller? site) => site is null || Admits(site)
         ? null
-        : Of(site.Name).Any(record => record.Admitted().KeyHash == site.JoinedKey)
-        ? new ServerError(ErrorKind.PermissionDenied, NotAdmitted(site.Name))
+        : ForSite(site.Name).Any(record => record.AsAdmitted().KeyHash == site.JoinedKeyHash)
+        ? new ServerError(ErrorKind.PermissionDenied, NotAdmittedMessage(site.Name))
         : new ServerError(
             ErrorKind.PermissionDenied,
-            (site.JoinedKey is null
+            (site.JoinedKeyHash is null
                 ? $"the certificate of {site} was revoked when a join token was created for its site name; "
                 : $"the certificate of {site} was revoked, or the node has just joined and its record has not been replicated yet; "
                     + "if the error persists, ")
@@ -56,7 +55,7 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
 
     public bool AdmitsSameAs(SiteInvitations other) => Keys.ToHashSet().SetEquals(other.Keys);
 
-    private bool Admits(Caller site) => site.JoinedKey is { } key
-        ? _bySite[site.Name].Any(one => one.Record.KeyHash == key)
-        : !site.IsServer || !site.Groups.Append(site.Name).Any(_bySite.Contains);
+    private bool Admits(Caller site) => site.JoinedKeyHash is { } key
+        ? _bySite[site.Name].Any(entry => entry.Record.KeyHash == key)
+        : !site.HasServerCertificate || !site.Groups.Append(site.Name).Any(_bySite.Contains);
 }

@@ -11,28 +11,27 @@ namespace Regatta.Server.Access;
 /// <param name="Id">The token's hash. If the token expires, an @ and the time in Unix milliseconds follow.</param>
 internal sealed record StoredToken(string Id, string Hash, Caller Owner)
 {
-    private const char Separator = '@';
+    private const char ExpirySeparator = '@';
 
-    public DateTimeOffset? Expires => Owner.Expires;
+    public DateTimeOffset? ExpiresAt => Owner.ExpiresAt;
 
-    public static string IdOf(string hash, DateTimeOffset? expires) =>
-        expires is { } end ? string.Create(CultureInfo.InvariantCulture, $"{hash}{Separator}{end.ToUnixTimeMilliseconds()}") : hash;
+    public static string FormatId(string hash, DateTimeOffset? expiresAt) =>
+        expiresAt is { } end ? string.Create(CultureInfo.InvariantCulture, $"{hash}{ExpirySeparator}{end.ToUnixTimeMilliseconds()}") : hash;
 
-    /// <summary>Whether a token's catalogue key has no expiry.</summary>
-    public static bool IsPermanent(ReadOnlySpan<byte> key) => !key.Contains((byte)Separator);
+    public static bool IsPermanent(ReadOnlySpan<byte> key) => !key.Contains((byte)ExpirySeparator);
 
     /// <summary>Reads a token's id and owner. If the expiry is malformed, the token has expired.</summary>
     public static StoredToken Parse(KeyValuePair<string, string> stored)
     {
-        if (stored.Key.Split(Separator, 2) is not [var hash, var expiry])
+        if (stored.Key.Split(ExpirySeparator, 2) is not [var hash, var expiry])
             return new(stored.Key, stored.Key, new Caller(stored.Value, []));
-        bool isValid = long.TryParse(expiry, NumberStyles.None, CultureInfo.InvariantCulture, out long end)
-            && end <= DateTimeOffset.MaxValue.ToUnixTimeMilliseconds();
-        return new(stored.Key, hash, new Caller(stored.Value, []) { Expires = DateTimeOffset.FromUnixTimeMilliseconds(isValid ? end : 0) });
+        bool isValid = long.TryParse(expiry, NumberStyles.None, CultureInfo.InvariantCulture, out long expiryMs)
+            && expiryMs <= DateTimeOffset.MaxValue.ToUnixTimeMilliseconds();
+        return new(
+            stored.Key, hash, new Caller(stored.Value, []) { ExpiresAt = DateTimeOffset.FromUnixTimeMilliseconds(isValid ? expiryMs : 0) });
     }
 
-    /// <summary>Returns the owner, or a refused caller if the token has expired.</summary>
-    public Caller Identify(TimeProvider time) => Expires is { } end && end <= time.GetUtcNow()
-        ? Caller.Refused($"the token expired at {end:u}; ask an administrator for a new one") with { Expires = end }
+    public Caller Identify(TimeProvider time) => ExpiresAt is { } end && end <= time.GetUtcNow()
+        ? Caller.Refused($"the token expired at {end:u}; ask an administrator for a new one") with { ExpiresAt = end }
         : Owner;
 }

@@ -9,10 +9,10 @@ namespace Regatta.Server.Calls;
 internal abstract class Call
 {
     /// <summary>Service and method for the audit log, such as <c>KV.Put</c>.</summary>
-    public abstract string Method { get; }
+    public abstract string MethodName { get; }
 
     /// <summary>The caller's address.</summary>
-    public abstract string Peer { get; }
+    public abstract string PeerAddress { get; }
 
     /// <summary>The caller's deadline in UTC, or <see cref="DateTime.MaxValue"/> to use the node's default.</summary>
     public abstract DateTime Deadline { get; }
@@ -20,10 +20,8 @@ internal abstract class Call
     /// <summary>Replaces the node's default deadline for the rest of the call, unless it is null.</summary>
     public TimeSpan? DefaultDeadline { get; set; }
 
-    /// <summary>Cancelled when the caller cancels the call or disconnects.</summary>
     public abstract CancellationToken Cancellation { get; }
 
-    /// <summary>The bearer token that the caller sent, or null if it sent none.</summary>
     public abstract string? BearerToken { get; }
 
     /// <summary>
@@ -38,16 +36,16 @@ internal abstract class Call
     /// The calling site, as named in its node's certificate. Null for a client's call, or if the replication port has no TLS, in which case
     /// anyone who can connect is treated as a site.
     /// </summary>
-    public abstract Caller? Site { get; }
+    public abstract Caller? CallingSite { get; }
 
     /// <summary>
-    /// The site where the call originated, followed by the relays that forwarded it. Only the last one, <see cref="Site"/>, is
+    /// The site where the call originated, followed by the relays that forwarded it. Only the last one, <see cref="CallingSite"/>, is
     /// authenticated, and it could lie about the others. Access is therefore granted only if every site in the list is allowed.
     /// </summary>
-    public abstract IReadOnlyList<Caller> Sites { get; }
+    public abstract IReadOnlyList<Caller> ForwardingPath { get; }
 
     /// <summary>For a forwarded call, the forwarding site's position in the table's history. Null if the caller did not send one.</summary>
-    public abstract FollowedState? FollowedState { get; }
+    public abstract FollowerPosition? FollowerPosition { get; }
 
     /// <summary>Whether the caller allows a read to be forwarded to the leader site if this site's data is too stale.</summary>
     public abstract bool AllowsForwarding { get; }
@@ -58,18 +56,17 @@ internal abstract class Call
     /// <summary>
     /// Whether the caller is a tool, such as a dashboard. Its reads and watches are ignored when a release's health is judged.
     /// </summary>
-    public abstract bool IsObserver { get; }
+    public abstract bool IsMonitoringTool { get; }
 
     /// <summary>
     /// The application name that the caller sent, or empty if it sent none. It identifies the caller when it accepts or rejects a release.
     /// </summary>
-    public abstract string Application { get; }
+    public abstract string ApplicationName { get; }
 
     /// <summary>Cancelled when the caller's connection closes. Remains valid after the call.</summary>
     public abstract CancellationToken Disconnected { get; }
 
-    /// <summary>Counts the reads of staged tables on the caller's connection.</summary>
-    public abstract ReadRate StagedReads { get; }
+    public abstract ReadRateCounter StagedReadRate { get; }
 
     /// <summary>Whether the call is a read that waits for a change. Such a read uses a watch, which ends at the first event.</summary>
     public bool IsLongPoll { get; set; }
@@ -84,24 +81,24 @@ internal abstract class Call
     /// The description that the caller attached to its write, like a commit message, for the table's history. Empty if there is none.
     /// </summary>
     /// <exception cref="ServerException">The description is too long.</exception>
-    public abstract string Message { get; }
+    public abstract string CommitMessage { get; }
 
-    public abstract IReplyMemory Memory { get; }
+    public abstract IReplyMemoryBudget ReplyMemory { get; }
 
     /// <summary>
     /// Whether the call follows etcd's semantics where they differ from Regatta's. For example, the first put to a new table then gets
     /// revision 2 instead of 1, because a new etcd store starts at revision 1.
     /// </summary>
-    public bool HasEtcdRules { get; set; }
+    public bool HasEtcdSemantics { get; set; }
 
     /// <summary>Whether the call was authorized as a whole, so that its individual reads and writes skip the access check.</summary>
-    public bool CoversSteps => StepsRunAs is not null;
+    public bool IsPreauthorized => PreauthorizedCaller is not null;
 
     /// <summary>
     /// The caller's identity at the start of a multi-step call, such as acquiring a lock. Null for other calls. A multi-step call is
     /// authorized only once, so its reads and writes are forwarded under this identity even if the caller's token expires.
     /// </summary>
-    public Caller? StepsRunAs { get; set; }
+    public Caller? PreauthorizedCaller { get; set; }
 
     /// <summary>
     /// Whether the server is cleaning up after the call failed. The caller's deadline and cancellation then no longer apply.
@@ -111,7 +108,7 @@ internal abstract class Call
     /// <summary>
     /// A callback that writes the call's audit log entry, given the call's error if any. Null if the call is not audited.
     /// </summary>
-    public Func<ServerError?, Task>? Audit { get; set; }
+    public Func<ServerError?, Task>? AuditCallback { get; set; }
 
     /// <summary>What the call changes, for its line of the audit log. Must not contain keys or values.</summary>
     public string? AuditDetail { get; set; }
@@ -120,10 +117,10 @@ internal abstract class Call
     /// Writes the call's audit log entry, if it needs one. Call this before sending the result to the client. Idempotent.
     /// </summary>
     /// <param name="error">The call's error, or null if it succeeded.</param>
-    public Task EndAsync(ServerError? error)
+    public Task WriteAuditEntryAsync(ServerError? error)
     {
-        Func<ServerError?, Task>? audit = Audit;
-        Audit = null;
+        Func<ServerError?, Task>? audit = AuditCallback;
+        AuditCallback = null;
         return audit?.Invoke(error) ?? Task.CompletedTask;
     }
 }
@@ -131,26 +128,24 @@ internal abstract class Call
 /// <summary>
 /// Reserves memory for one call's replies from the node's budget. The memory stays reserved until the client has received the reply.
 /// </summary>
-internal interface IReplyMemory
+internal interface IReplyMemoryBudget
 {
     /// <summary>The size in bytes of the largest reply that can be sent without reserving memory.</summary>
-    const int Small = 16 << 10;
+    const int MaxUnreservedBytes = 16 << 10;
 
     /// <summary>The largest reservation that is worth waiting for. A larger one may never fit beside the other calls.</summary>
     long MaxReplyBytes { get; }
 
-    /// <summary>Tries to reserve memory for the next reply. Returns false if not enough is available.</summary>
-    bool TryTakeReply(long bytes);
+    bool TryReserve(long bytes);
 
     /// <summary>
     /// Reserves memory for the next reply, waiting if too little is free. Do not keep the reply in memory while waiting, because the node's
     /// memory budget does not cover it yet.
     /// </summary>
-    ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken);
+    ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken);
 
     /// <summary>Reserves a fixed amount of memory for a reply whose size is not known yet. Waits if too little is free.</summary>
-    ValueTask TakeToReadAsync(CancellationToken cancellationToken);
+    ValueTask ReserveForReadAsync(CancellationToken cancellationToken);
 
-    /// <summary>Keeps at most <paramref name="needed"/> bytes of the memory reserved for the reply, and releases the rest.</summary>
-    void TrimReply(long needed);
+    void TrimReservation(long neededBytes);
 }

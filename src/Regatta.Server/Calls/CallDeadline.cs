@@ -14,102 +14,104 @@ namespace Regatta.Server.Calls;
 internal sealed class CallDeadline : IDisposable
 {
     // A call expires early, by a margin, so that its error reaches the client before the client's own deadline. This works if a network
-    // round trip takes less than the margin. The margin is a fifth of the remaining time, up to LargestMargin, so that even a short
+    // round trip takes less than the margin. The margin is a fifth of the remaining time, up to MaxEarlyExpiry, so that even a short
     // deadline leaves most of the time for the work.
-    private const int MarginDivisor = 5;
-    private static readonly TimeSpan LargestMargin = TimeSpan.FromMilliseconds(500);
-    private static readonly TimeSpan LongestTimer = TimeSpan.FromMilliseconds(uint.MaxValue - 1);
+    private const int EarlyExpiryDivisor = 5;
+    private static readonly TimeSpan MaxEarlyExpiry = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan MaxTimerDelay = TimeSpan.FromMilliseconds(uint.MaxValue - 1);
 
     // Upper bound on how early a timer can fire.
-    private static readonly TimeSpan TimerError = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan TimerTolerance = TimeSpan.FromMilliseconds(50);
 
-    private readonly CallDeadlines _pool;
+    private readonly CallDeadlinePool _pool;
 
     // We cancel this source from our own timer instead of giving it a timeout. A source with a timeout cannot be reused with a custom
     // TimeProvider, because TryReset fails.
     [SuppressMessage("Usage", "CA2213", Justification = "It owns nothing, and a late timer may still cancel it.")]
-    private readonly CancellationTokenSource _source = new();
-    private readonly ITimer _timer;
-    private (long Timestamp, TimeSpan Allowed) _started;
-    private CancellationTokenRegistration _caller;
-    private volatile bool _callerIsGone;
+    private readonly CancellationTokenSource _cancellation = new();
+    private readonly ITimer _expiryTimer;
+    private (long Timestamp, TimeSpan Allowed) _startAndTimeout;
+    private CancellationTokenRegistration _callerRegistration;
+    private volatile bool _isCancelledByCaller;
 
-    internal CallDeadline(CallDeadlines pool)
+    internal CallDeadline(CallDeadlinePool pool)
     {
         _pool = pool;
-        _timer = pool.Time.CreateTimer(
-            static source => ((CancellationTokenSource)source!).Cancel(), _source, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        _expiryTimer = pool.Time.CreateTimer(
+            static source => ((CancellationTokenSource)source!).Cancel(), _cancellation, Timeout.InfiniteTimeSpan,
+            Timeout.InfiniteTimeSpan);
     }
 
-    public CancellationToken Token => _source.Token;
+    public CancellationToken Token => _cancellation.Token;
 
     /// <summary>The time at which the token is cancelled. Requests to other nodes for this call must complete before then.</summary>
-    public DateTime Until { get; private set; } = DateTime.MaxValue;
+    public DateTime ExpiresAt { get; private set; } = DateTime.MaxValue;
 
     /// <summary>Whether the client cancelled the call or disconnected before the deadline.</summary>
-    public bool CallerIsGone => _callerIsGone;
+    public bool IsCancelledByCaller => _isCancelledByCaller;
 
     /// <summary>Creates the error for a call that was cancelled or ran past its deadline.</summary>
-    /// <param name="fate">The outcome of the request, as a message.</param>
+    /// <param name="outcomeMessage">The outcome of the request, as a message.</param>
     /// <param name="outcome">The outcome of the request in machine-readable form.</param>
-    public ServerException Expired(string fate, WriteOutcome outcome = WriteOutcome.Unknown) => _callerIsGone
-        ? new ServerException(ErrorKind.Cancelled, "the call was cancelled: " + fate, outcome)
-        : new ServerException(ErrorKind.DeadlineExceeded, "the deadline passed: " + fate, outcome);
+    public ServerException ExpiredError(string outcomeMessage, WriteOutcome outcome = WriteOutcome.Unknown) => _isCancelledByCaller
+        ? new ServerException(ErrorKind.Cancelled, "the call was cancelled: " + outcomeMessage, outcome)
+        : new ServerException(ErrorKind.DeadlineExceeded, "the deadline passed: " + outcomeMessage, outcome);
 
     /// <summary>
     /// Creates the error for a call that timed out waiting for data to reach this node. The kind is Unavailable, because another node might
     /// have the data.
     /// </summary>
-    public ServerException NotArrived(string missing) => _callerIsGone
-        ? Expired(missing)
+    public ServerException NotArrivedError(string missing) => _isCancelledByCaller
+        ? ExpiredError(missing)
         : new ServerException(ErrorKind.Unavailable, missing + "; the missing data did not arrive within the deadline");
 
     /// <summary>Fails the call now if it would wait for the group in vain, so that the client has time to try another node.</summary>
     public void ThrowIfStalled(ITableGroup group)
     {
-        if (_pool.Obstacle(group) is { } obstacle)
-            throw obstacle.ToException();
+        if (_pool.GetStallError(group) is { } error)
+            throw error.ToException();
     }
 
     public void Dispose()
     {
         // Disposing the registration waits for its callback to finish, so the callback cannot cancel the next call that uses this pooled
         // object.
-        _caller.Dispose();
-        _caller = default;
-        _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        _callerRegistration.Dispose();
+        _callerRegistration = default;
+        _expiryTimer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         // Do not return this object to the pool if its timer was due: the timer's callback might still be queued.
-        if (_pool.Time.GetElapsedTime(_started.Timestamp) + TimerError >= _started.Allowed || !_source.TryReset() || !_pool.TryReturn(this))
-            _timer.Dispose();
+        if (_pool.Time.GetElapsedTime(_startAndTimeout.Timestamp) + TimerTolerance >= _startAndTimeout.Allowed || !_cancellation.TryReset()
+            || !_pool.TryReturn(this))
+            _expiryTimer.Dispose();
     }
 
-    internal void Start(Call call, DateTime until, DateTime now, TimeSpan defaultDeadline)
+    internal void Start(Call call, DateTime deadline, DateTime now, TimeSpan defaultTimeout)
     {
-        CancellationToken caller = call.IsCleaningUp ? default : call.Cancellation;
-        if (caller.CanBeCanceled)
-            _caller = caller.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerGone(), this);
-        TimeSpan allowed = until == DateTime.MaxValue ? defaultDeadline : LessMargin(until - now);
-        (Until, _started) = (now + allowed, (_pool.Time.GetTimestamp(), allowed));
-        if (allowed <= TimeSpan.Zero)
-            _source.Cancel();
-        else if (allowed < LongestTimer)
-            _timer.Change(allowed, Timeout.InfiniteTimeSpan);
+        CancellationToken callerToken = call.IsCleaningUp ? default : call.Cancellation;
+        if (callerToken.CanBeCanceled)
+            _callerRegistration = callerToken.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerCancelled(), this);
+        TimeSpan timeout = deadline == DateTime.MaxValue ? defaultTimeout : SubtractMargin(deadline - now);
+        (ExpiresAt, _startAndTimeout) = (now + timeout, (_pool.Time.GetTimestamp(), timeout));
+        if (timeout <= TimeSpan.Zero)
+            _cancellation.Cancel();
+        else if (timeout < MaxTimerDelay)
+            _expiryTimer.Change(timeout, Timeout.InfiniteTimeSpan);
     }
 
     internal void Start(CancellationToken stopping)
     {
-        _caller = stopping.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerGone(), this);
-        Until = DateTime.MaxValue;
+        _callerRegistration = stopping.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerCancelled(), this);
+        ExpiresAt = DateTime.MaxValue;
     }
 
-    private static TimeSpan LessMargin(TimeSpan remaining) =>
-        remaining - (remaining / MarginDivisor < LargestMargin ? remaining / MarginDivisor : LargestMargin);
+    private static TimeSpan SubtractMargin(TimeSpan remaining) =>
+        remaining - (remaining / EarlyExpiryDivisor < MaxEarlyExpiry ? remaining / EarlyExpiryDivisor : MaxEarlyExpiry);
 
-    private void OnCallerGone()
+    private void OnCallerCancelled()
     {
-        if (_source.IsCancellationRequested)
+        if (_cancellation.IsCancellationRequested)
             return;
-        _callerIsGone = true;
-        _source.Cancel();
+        _isCancelledByCaller = true;
+        _cancellation.Cancel();
     }
 }

@@ -11,8 +11,7 @@ namespace Regatta.Server.Calls;
 /// <param name="Groups">The organizations in the client's certificate, or the groups in its ID token.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
-    /// <summary>An anonymous caller, which sent neither a certificate nor a token.</summary>
-    public static Caller Unknown { get; } = new("", []);
+    public static Caller Anonymous { get; } = new("", []);
 
     /// <summary>A caller that connected to the replication port over TLS without presenting a certificate.</summary>
     public static Caller UncertifiedSite { get; } = Refused("the nodes of a site need a certificate: set tls.cert, or use a join token");
@@ -20,66 +19,65 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>
     /// The hash of the calling node's public key, if the node obtained its certificate with a join token. Otherwise null.
     /// </summary>
-    public string? JoinedKey { get; private init; }
+    public string? JoinedKeyHash { get; private init; }
 
     /// <summary>The hash of the public key in the caller's certificate. Null if no certificate identifies the caller.</summary>
     public string? KeyHash { get; private init; }
 
     /// <summary>When the caller's token expires. Null for a permanent token, and for a certificate.</summary>
-    public DateTimeOffset? Expires { get; init; }
+    public DateTimeOffset? ExpiresAt { get; init; }
 
     /// <summary>Why the caller's token or certificate was rejected. Null if it was accepted, or if none was sent.</summary>
-    public string? Problem { get; private init; }
+    public string? RefusalReason { get; private init; }
 
     /// <summary>Whether the caller's certificate is also valid for server authentication, as node certificates are.</summary>
-    public bool IsServer { get; private init; }
+    public bool HasServerCertificate { get; private init; }
 
-    public bool IsKnown => Name.Length > 0 || !Groups.IsEmpty;
+    public bool IsAuthenticated => Name.Length > 0 || !Groups.IsEmpty;
 
-    /// <summary>Creates an unidentified caller whose credentials were rejected for the given reason.</summary>
-    public static Caller Refused(string problem) => Unknown with { Problem = problem };
+    public static Caller Refused(string reason) => Anonymous with { RefusalReason = reason };
 
     /// <summary>
     /// Creates an authenticated caller. Refuses the caller if its name or groups contain control characters, which a CA or an identity
     /// provider might have allowed.
     /// </summary>
-    public static Caller Of(string name, ImmutableArray<string> groups) =>
+    public static Caller Create(string name, ImmutableArray<string> groups) =>
         name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
             ? Refused("your name or one of your group names contains control characters: use another certificate or token")
             : new Caller(name, groups);
 
     /// <summary>Returns the identity in a certificate that has already been validated.</summary>
-    public static Caller Of(X509Certificate2 certificate)
+    public static Caller FromCertificate(X509Certificate2 certificate)
     {
-        Caller named = Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
-        string key = CertificateNames.HashOf(certificate.PublicKey);
-        return named.Groups.Append(named.Name).Any(SignInNames.IsReserved)
-            ? Refused($"{SignInNames.Reservation}; use another certificate")
-            : named with { IsServer = CertificateNames.IsForServers(certificate), KeyHash = key };
+        Caller caller = Create(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+        string keyHash = CertificateNames.HashOf(certificate.PublicKey);
+        return caller.Groups.Append(caller.Name).Any(OidcIdentityNames.IsReserved)
+            ? Refused($"{OidcIdentityNames.ReservedMessage}; use another certificate")
+            : caller with { HasServerCertificate = CertificateNames.IsForServers(certificate), KeyHash = keyHash };
     }
 
-    /// <summary>Creates a caller from the user name and groups in a verified OpenID Connect ID token.</summary>
-    public static Caller OfIssuer(string prefix, string name, IEnumerable<string> groups) =>
-        Of(prefix + name, [.. groups.Select(group => prefix + group)]);
+    public static Caller FromIdToken(string prefix, string name, IEnumerable<string> groups) =>
+        Create(prefix + name, [.. groups.Select(group => prefix + group)]);
 
     /// <summary>Creates a site's identity from its name alone. The name is also used as its only group.</summary>
-    public static Caller OfSiteName(string name) => new(name, [name]);
+    public static Caller FromSiteName(string name) => new(name, [name]);
 
     /// <summary>
     /// Identifies a calling site from its node's validated certificate. Refuses a certificate that was issued for a client rather than a
     /// node.
     /// </summary>
-    public static Caller OfSite(X509Certificate2? certificate) => certificate switch
+    public static Caller FromSiteCertificate(X509Certificate2? certificate) => certificate switch
     {
         null => UncertifiedSite,
-        _ when CertificateNames.JoinedSite(certificate) is { } site && CertificateNames.HashOf(certificate.PublicKey) is var key =>
-            Of(site, [site]) with { IsServer = true, JoinedKey = key, KeyHash = key },
-        _ when CertificateNames.IsForServers(certificate) => Of(certificate),
+        _ when CertificateNames.JoinedSite(certificate) is { } site && CertificateNames.HashOf(certificate.PublicKey) is var keyHash =>
+            Create(site, [site]) with { HasServerCertificate = true, JoinedKeyHash = keyHash, KeyHash = keyHash },
+        _ when CertificateNames.IsForServers(certificate) => FromCertificate(certificate),
         _ => Refused(
             "the nodes of a site need a certificate with the extended key usage serverAuth; `regatta certs create --nodes` makes one"),
     };
 
     public bool HasName(string name) => Name == name || Groups.Contains(name);
 
-    public override string ToString() => Name.Length > 0 ? $"'{Name}'" : IsKnown ? $"a member of '{Groups[0]}'" : "an unknown caller";
+    public override string ToString() =>
+        Name.Length > 0 ? $"'{Name}'" : IsAuthenticated ? $"a member of '{Groups[0]}'" : "an unknown caller";
 }

@@ -9,30 +9,32 @@ internal static class Commands
     /// Wraps a put in a command. A put that sets a lease, or keeps the key's current value or lease, has to run as a transaction.
     /// </summary>
     public static TableCommand Put(TxnOp.Put put) =>
-        put is { Lease: 0, KeepsValue: false, KeepsLease: false } ? new PutCommand(put.Key, put.Value, put.WantPrevious) : Alone(put);
+        put is { Lease: 0, IgnoreValue: false, IgnoreLease: false }
+            ? new PutCommand(put.Key, put.Value, put.WantPrevious)
+            : SingleOpTxn(put);
 
     /// <summary>Builds a transaction that runs one operation if a condition holds.</summary>
-    public static TxnCommand If(Compare condition, TxnOp operation) =>
+    public static TxnCommand ConditionalTxn(Compare condition, TxnOp operation) =>
         new([condition], [operation], []) { IsEtcd = operation is TxnOp.Put { Lease: not 0 } };
 
-    /// <summary>Wraps one operation in a transaction with etcd semantics, which creates a revision only if it changes something.</summary>
-    public static TxnCommand Alone(TxnOp operation) => new([], [operation], []) { IsEtcd = true };
+    public static TxnCommand SingleOpTxn(TxnOp operation) => new([], [operation], []) { IsEtcd = true };
 
     /// <summary>
     /// Extracts the key's previous record from the result of a command built by <see cref="Put"/>. Null if it was not requested, or if the
     /// key did not exist.
     /// </summary>
-    public static KeyRecord? Replaced(CommandResult put) =>
+    public static KeyRecord? GetPreviousRecord(CommandResult put) =>
         put is PutResult plain ? plain.Previous : ((TxnOpResult.Put)((TxnResult)put).Responses[0]).Previous;
 
     /// <summary>
     /// Whether the command belongs to the basic API that is shared with Go Regatta (jamf/regatta). All other commands follow etcd
     /// semantics.
     /// </summary>
-    public static bool IsBasic(this TableCommand command) => command is PutCommand or DeleteRangeCommand or TxnCommand { IsEtcd: false };
+    public static bool IsGoCompatible(this TableCommand command) =>
+        command is PutCommand or DeleteRangeCommand or TxnCommand { IsEtcd: false };
 
-    /// <inheritdoc cref="IsBasic(TableCommand)"/>
-    public static bool IsBasic(this Query query) => query is Query.Paged or Query.Transaction { Command.IsEtcd: false };
+    /// <inheritdoc cref="IsGoCompatible(TableCommand)"/>
+    public static bool IsGoCompatible(this Query query) => query is Query.Paged or Query.Transaction { Command.IsEtcd: false };
 
     /// <summary>Returns the key range of an operation, or an empty range for a nested transaction.</summary>
     public static KeyRange Keys(this TxnOp operation) => operation switch

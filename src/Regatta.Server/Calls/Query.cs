@@ -13,16 +13,18 @@ internal abstract record Query
     public abstract long Revision { get; }
 
     /// <summary>A range read in key order, answered one page at a time.</summary>
-    /// <param name="At">The revision to read at, or 0 for the newest. The read waits until this node has applied the revision.</param>
-    public sealed record Paged(RangeQuery Range, long At) : Query
+    /// <param name="AtRevision">
+    /// The revision to read at, or 0 for the newest. The read waits until this node has applied the revision.
+    /// </param>
+    public sealed record Paged(RangeQuery Range, long AtRevision) : Query
     {
-        public override long Revision => At;
+        public override long Revision => AtRevision;
     }
 
     /// <summary>
     /// A range read with a sort order, as in etcd, in one reply or a stream. A revision that the node does not have is an error.
     /// </summary>
-    public sealed record Sorted(Selection Selection) : Query
+    public sealed record Sorted(EtcdRangeQuery Selection) : Query
     {
         public override long Revision => Math.Max(0, Selection.Revision);
     }
@@ -37,25 +39,25 @@ internal abstract record Query
 /// <summary>The freshness that a read requires: consistency level, minimum revision and maximum staleness.</summary>
 /// <param name="MinRevision">The read must see at least this revision. 0 means no minimum.</param>
 /// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago. 0 means no limit.</param>
-internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
+internal readonly record struct FreshnessRequirement(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
 {
     /// <summary>
     /// After a restore, a node keeps serving the old table until it has fetched the new one. If this read goes to the old table, this is
     /// that table's Raft group id. Otherwise it is 0.
     /// </summary>
-    public long ReplacedGroup { get; init; }
+    public long ReplacedGroupId { get; init; }
 
     /// <summary>
     /// The <c>min_revision</c> that the caller sent, or 0. Kept separately because <see cref="MinRevision"/> is raised to the session's
     /// revision.
     /// </summary>
-    public long NamedRevision { get; init; }
+    public long RequestedRevision { get; init; }
 
     /// <summary>The revision that the caller's session has seen, or 0 if it has seen none.</summary>
-    public long SeenRevision { get; init; }
+    public long SessionRevision { get; init; }
 
     /// <summary>Whether a global read should fail if this site's copy of the table has diverged from the leader site's.</summary>
-    public bool ComparesHistory { get; init; }
+    public bool ChecksDivergence { get; init; }
 }
 
 /// <summary>

@@ -18,7 +18,7 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
     public ReadOrigin Origin { get; init; }
 
     /// <summary>Whether more pages of a streamed <see cref="Query.Sorted"/> follow. If so, only the page's records are final.</summary>
-    public bool IsPartial { get; init; }
+    public bool HasMorePages { get; init; }
 }
 
 /// <summary>The staleness of a read's result, and the site that served the read.</summary>
@@ -28,9 +28,9 @@ internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = n
 
 /// <summary>The answer to a request that inspects a lease: its TTL, remaining time and keys.</summary>
 /// <param name="Ttl">The lease's full TTL in seconds, or 0 if the lease does not exist.</param>
-/// <param name="Left">Seconds until the lease expires.</param>
+/// <param name="RemainingTtl">Seconds until the lease expires.</param>
 /// <param name="Keys">The keys attached to the lease, if they were requested.</param>
-internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
+internal sealed record LeaseTtlResult(ReplyHeader Header, long Ttl, long RemainingTtl, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
 
 /// <summary>The answer to a request that renews leases.</summary>
 /// <param name="Ttls">
@@ -39,5 +39,4 @@ internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IRea
 /// </param>
 internal sealed record LeaseRenewals(ReplyHeader Header, IReadOnlyList<long> Ttls);
 
-/// <summary>The ids of a table's leases.</summary>
 internal sealed record LeaseList(ReplyHeader Header, IReadOnlyList<long> Ids);

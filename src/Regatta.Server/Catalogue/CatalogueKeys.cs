@@ -20,70 +20,67 @@ namespace Regatta.Server.Catalogue;
 /// </remarks>
 internal static class CatalogueKeys
 {
-    /// <summary>The catalogue's own Raft group.</summary>
-    public const long CatalogueGroup = SiteMembership.CatalogueGroup;
+    public const long CatalogueGroupId = SiteMembership.CatalogueGroupId;
 
     /// <summary>The catalogue's incarnation number. It is constant, because the catalogue is never deleted and recreated.</summary>
     public const long CatalogueIncarnation = 0;
 
     // The Raft group ids of tables start above this value, as they do in Go Regatta. Lower ids are reserved for system groups.
-    private const long FirstTableGroup = 10_000;
+    private const long TableGroupIdBase = 10_000;
 
     // The low bits of a table's incarnation number hold the catalogue revision that created the table. The high bits hold the site epoch.
-    private const int RevisionBits = 32;
+    private const int IncarnationRevisionBits = 32;
 
-    public static ReadOnlyMemory<byte> Tables { get; } = "table/"u8.ToArray();
+    public static ReadOnlyMemory<byte> TablePrefix { get; } = "table/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> TablesEnd { get; } = "table0"u8.ToArray();
+    public static ReadOnlyMemory<byte> TableRangeEnd { get; } = "table0"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> Tombstones { get; } = "tombstone/"u8.ToArray();
+    public static ReadOnlyMemory<byte> TombstonePrefix { get; } = "tombstone/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> TombstonesEnd { get; } = "tombstone0"u8.ToArray();
+    public static ReadOnlyMemory<byte> TombstoneRangeEnd { get; } = "tombstone0"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> Restores { get; } = "restore/"u8.ToArray();
+    public static ReadOnlyMemory<byte> RestorePrefix { get; } = "restore/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> RestoresEnd { get; } = "restore0"u8.ToArray();
+    public static ReadOnlyMemory<byte> RestoreRangeEnd { get; } = "restore0"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> Sites { get; } = "site/"u8.ToArray();
+    public static ReadOnlyMemory<byte> SitePrefix { get; } = "site/"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> SitesEnd { get; } = "site0"u8.ToArray();
+    public static ReadOnlyMemory<byte> SiteRangeEnd { get; } = "site0"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> Recovery { get; } = "recovery"u8.ToArray();
+    public static ReadOnlyMemory<byte> RecoveryKey { get; } = "recovery"u8.ToArray();
 
-    public static ReadOnlyMemory<byte> Witnesses { get; } = "witnesses"u8.ToArray();
+    public static ReadOnlyMemory<byte> WitnessesKey { get; } = "witnesses"u8.ToArray();
 
-    public static byte[] Deleted(string name) => Encoding.UTF8.GetBytes("deleted/" + name);
+    public static byte[] DeletedTableKey(string name) => Encoding.UTF8.GetBytes("deleted/" + name);
 
-    public static byte[] SiteNode(Guid site, long nodeId) =>
+    public static byte[] SiteNodeKey(Guid site, long nodeId) =>
         Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"site/{site:N}/{nodeId}"));
 
-    public static byte[] Restore(string name) => Encoding.UTF8.GetBytes("restore/" + name);
+    public static byte[] RestoreKey(string name) => Encoding.UTF8.GetBytes("restore/" + name);
 
-    public static byte[] Table(string name) => Encoding.UTF8.GetBytes("table/" + name);
+    public static byte[] TableKey(string name) => Encoding.UTF8.GetBytes("table/" + name);
 
-    public static byte[] Tombstone(long groupId) =>
+    public static byte[] TombstoneKey(long groupId) =>
         Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"tombstone/{groupId}"));
 
-    public static string TableName(ReadOnlySpan<byte> key) => Encoding.UTF8.GetString(key[Tables.Length..]);
+    public static string ParseTableName(ReadOnlySpan<byte> key) => Encoding.UTF8.GetString(key[TablePrefix.Length..]);
 
-    public static bool TryGroup(ReadOnlySpan<byte> tombstone, out long groupId) =>
-        Utf8Parser.TryParse(tombstone[Tombstones.Length..], out groupId, out int read) && read == tombstone.Length - Tombstones.Length;
+    public static bool TryParseGroupId(ReadOnlySpan<byte> tombstone, out long groupId) =>
+        Utf8Parser.TryParse(tombstone[TombstonePrefix.Length..], out groupId, out int consumed)
+        && consumed == tombstone.Length - TombstonePrefix.Length;
 
     /// <summary>
     /// Computes a table's incarnation number, which identifies it uniquely. A catalogue revision creates at most one table, but revisions
     /// can repeat after a leader site is lost. The number therefore combines the revision with the epoch.
     /// </summary>
     /// <param name="epoch">The epoch in which the table was created.</param>
-    public static long NumberOf(long epoch, long createRevision) => (epoch << RevisionBits) | createRevision;
+    public static long IncarnationNumber(long epoch, long createRevision) => (epoch << IncarnationRevisionBits) | createRevision;
 
-    public static long GroupOf(long number) => FirstTableGroup + number;
+    public static long ToGroupId(long incarnation) => TableGroupIdBase + incarnation;
 
-    /// <summary>Converts a Raft group id to its table's incarnation number.</summary>
-    public static long NumberIn(long groupId) => groupId - FirstTableGroup;
+    public static long ToIncarnationNumber(long groupId) => groupId - TableGroupIdBase;
 
-    /// <summary>Given a table's incarnation number, returns the catalogue revision that created the table.</summary>
-    public static long RevisionOf(long number) => number & ((1L << RevisionBits) - 1);
+    public static long CreateRevisionOf(long incarnation) => incarnation & ((1L << IncarnationRevisionBits) - 1);
 
-    /// <summary>Given a table's incarnation number, returns the epoch in which the table was created.</summary>
-    public static long EpochOf(long number) => number >> RevisionBits;
+    public static long EpochOf(long incarnation) => incarnation >> IncarnationRevisionBits;
 }

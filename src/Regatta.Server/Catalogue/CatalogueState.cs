@@ -5,84 +5,83 @@ using Regatta.Core;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>A table's entry in the catalogue, the site's list of tables. This node has not necessarily opened the table.</summary>
-/// <param name="Number">
+/// <param name="IncarnationNumber">
 /// The table's incarnation number, which distinguishes it from other tables that had the same name; see
-/// <see cref="CatalogueKeys.NumberOf"/>.
+/// <see cref="CatalogueKeys.IncarnationNumber"/>.
 /// </param>
-/// <param name="Written">
+/// <param name="ModRevision">
 /// The catalogue revision that wrote the table's record; for a restored table, the revision that completed the restore.
 /// </param>
-internal sealed record CatalogueTable(string Name, long Number, long Written, DateTimeOffset Created)
+internal sealed record CatalogueTable(string Name, long IncarnationNumber, long ModRevision, DateTimeOffset CreatedAt)
 {
-    private const string Restored = "restore/";
+    private const string RestorePrefix = "restore/";
 
     /// <summary>
     /// The revision at which a restored, recreated or imported table starts. 0 for an ordinary new table, which starts empty at revision 0.
     /// </summary>
-    public long First { get; init; }
+    public long FirstRevision { get; init; }
 
     /// <summary>
     /// The id of the table's Raft shard in Go Regatta (jamf/regatta), or 0 if the table is not replicated from there. Go Regatta assigns a
     /// higher id when a table is recreated or restored.
     /// </summary>
-    public long GoShard { get; init; }
+    public long GoShardId { get; init; }
 
-    /// <summary>The state of the table's import, or null if the table was not imported.</summary>
     public TableImport? Import { get; init; }
 
     public bool IsImporting => Import is { Finished: 0 };
 
-    public long GroupId => CatalogueKeys.GroupOf(Number);
+    public long GroupId => CatalogueKeys.ToGroupId(IncarnationNumber);
 
     /// <summary>The table's name as clients see it, without the temporary prefix that it has during a restore.</summary>
-    public string FinalName => Name.StartsWith(Restored, StringComparison.Ordinal) ? Name[Restored.Length..] : Name;
+    public string FinalName => Name.StartsWith(RestorePrefix, StringComparison.Ordinal) ? Name[RestorePrefix.Length..] : Name;
 
     /// <summary>
     /// Describes a table that is being restored, under the temporary name <c>restore/NAME</c>, which no real table can have.
     /// </summary>
-    public static CatalogueTable Of(CatalogueRestore restore) => new(Restored + restore.Name, restore.Number, restore.Revision, default);
+    public static CatalogueTable FromRestore(PendingRestore restore) =>
+        new(RestorePrefix + restore.Name, restore.IncarnationNumber, restore.Revision, default);
 
-    public static CatalogueTable Of(string name, in RecordHeader header, ReadOnlySpan<byte> value)
+    public static CatalogueTable Decode(string name, in RecordHeader header, ReadOnlySpan<byte> value)
     {
-        TableRecord record = CatalogueRecords.DecodeTable(value);
+        TableRecord record = CatalogueRecordCodec.DecodeTable(value);
         return new CatalogueTable(
-            name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.NumberOf(record.Epoch, header.CreateRevision),
+            name, record.Incarnation > 0 ? record.Incarnation : CatalogueKeys.IncarnationNumber(record.Epoch, header.CreateRevision),
             header.ModRevision, record.Created)
-        { First = record.First, GoShard = record.GoShard, Import = record.Import };
+        { FirstRevision = record.First, GoShardId = record.GoShard, Import = record.Import };
     }
 }
 
 /// <summary>A table that is being restored from a backup. It already has a Raft group, but clients cannot use it yet.</summary>
 /// <param name="Name">The name that the table gets when the restore completes.</param>
-/// <param name="Number">The table's incarnation number, which distinguishes it from other tables that had the same name.</param>
+/// <param name="IncarnationNumber">The table's incarnation number, which distinguishes it from other tables that had the same name.</param>
 /// <param name="NodeId">The node that runs the restore.</param>
-/// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
-internal sealed record CatalogueRestore(string Name, long Number, long NodeId, long First)
+/// <param name="FirstRevision">See <see cref="CatalogueTable.FirstRevision"/>.</param>
+internal sealed record PendingRestore(string Name, long IncarnationNumber, long NodeId, long FirstRevision)
 {
     /// <summary>The import that fills the table, or null if the table is restored from a backup.</summary>
     public TableImport? Import { get; init; }
 
-    /// <summary>The catalogue revision at which the restore began.</summary>
-    public long Revision => CatalogueKeys.RevisionOf(Number);
+    public long Revision => CatalogueKeys.CreateRevisionOf(IncarnationNumber);
 
-    public CatalogueTable Table => CatalogueTable.Of(this);
+    public CatalogueTable Table => CatalogueTable.FromRestore(this);
 }
 
 /// <summary>The decoded content of the catalogue at one revision: tables, restores in progress and deleted tables.</summary>
 /// <param name="Tables">The existing tables, sorted by name.</param>
 /// <param name="Restores">Tables that are being restored.</param>
-/// <param name="Dropped">The Raft group ids of deleted tables.</param>
+/// <param name="DeletedGroupIds">The Raft group ids of deleted tables.</param>
 internal sealed record CatalogueState(
-    long Revision, ImmutableArray<CatalogueTable> Tables, ImmutableArray<CatalogueRestore> Restores, ImmutableHashSet<long> Dropped)
+    long Revision, ImmutableArray<CatalogueTable> Tables, ImmutableArray<PendingRestore> Restores, ImmutableHashSet<long> DeletedGroupIds)
 {
     /// <summary>All tables that need a Raft group on each node: the existing tables and those being restored.</summary>
-    public ImmutableArray<CatalogueTable> Groups => [.. Tables, .. Restores.Select(static restore => restore.Table)];
+    public ImmutableArray<CatalogueTable> TablesIncludingRestores => [.. Tables, .. Restores.Select(static restore => restore.Table)];
 
     /// <summary>Whether clients must not write to a table: it is being imported, or an import is about to replace it.</summary>
     public bool IsReadOnly(CatalogueTable table) =>
         table.IsImporting || Restores.Any(restore => restore.Import is not null && restore.Name == table.Name);
 
-    public bool Has(string table) => Tables.Any(known => known.Name == table);
+    public bool HasTable(string table) => Tables.Any(entry => entry.Name == table);
 
     /// <summary>Decodes the catalogue from the given view.</summary>
     /// <exception cref="InvalidDataException">
@@ -92,26 +91,26 @@ internal sealed record CatalogueState(
     public static CatalogueState Read(ITableView view)
     {
         ImmutableArray<CatalogueTable>.Builder tables = ImmutableArray.CreateBuilder<CatalogueTable>();
-        using (ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Tables, CatalogueKeys.TablesEnd)))
+        using (ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.TablePrefix, CatalogueKeys.TableRangeEnd)))
         {
             while (cursor.MoveNext())
             {
-                tables.Add(CatalogueTable.Of(CatalogueKeys.TableName(cursor.Key), cursor.Header, cursor.Value));
+                tables.Add(CatalogueTable.Decode(CatalogueKeys.ParseTableName(cursor.Key), cursor.Header, cursor.Value));
             }
         }
 
         return new CatalogueState(view.Revision, tables.DrainToImmutable(), ReadRestores(view), ReadTombstones(view));
     }
 
-    private static ImmutableArray<CatalogueRestore> ReadRestores(ITableView view)
+    private static ImmutableArray<PendingRestore> ReadRestores(ITableView view)
     {
-        ImmutableArray<CatalogueRestore>.Builder restores = ImmutableArray.CreateBuilder<CatalogueRestore>();
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Restores, CatalogueKeys.RestoresEnd));
+        ImmutableArray<PendingRestore>.Builder restores = ImmutableArray.CreateBuilder<PendingRestore>();
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.RestorePrefix, CatalogueKeys.RestoreRangeEnd));
         while (cursor.MoveNext())
         {
-            RestoreRecord record = CatalogueRecords.DecodeRestore(cursor.Value);
-            restores.Add(new CatalogueRestore(
-                record.Name, CatalogueKeys.NumberOf(record.Epoch, cursor.Header.CreateRevision), record.NodeId, record.First)
+            RestoreRecord record = CatalogueRecordCodec.DecodeRestore(cursor.Value);
+            restores.Add(new PendingRestore(
+                record.Name, CatalogueKeys.IncarnationNumber(record.Epoch, cursor.Header.CreateRevision), record.NodeId, record.First)
             { Import = record.Import });
         }
 
@@ -120,15 +119,15 @@ internal sealed record CatalogueState(
 
     private static ImmutableHashSet<long> ReadTombstones(ITableView view)
     {
-        ImmutableHashSet<long>.Builder dropped = ImmutableHashSet.CreateBuilder<long>();
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Tombstones, CatalogueKeys.TombstonesEnd));
+        ImmutableHashSet<long>.Builder groupIds = ImmutableHashSet.CreateBuilder<long>();
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.TombstonePrefix, CatalogueKeys.TombstoneRangeEnd));
         while (cursor.MoveNext())
         {
-            if (!CatalogueKeys.TryGroup(cursor.Key, out long groupId))
+            if (!CatalogueKeys.TryParseGroupId(cursor.Key, out long groupId))
                 throw new InvalidDataException(
                     $"the catalogue holds a tombstone that names no group: {Encoding.UTF8.GetString(cursor.Key)}");
-            dropped.Add(groupId);
+            groupIds.Add(groupId);
         }
-        return dropped.ToImmutable();
+        return groupIds.ToImmutable();
     }
 }

@@ -4,7 +4,7 @@ using Regatta.Core;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>The catalogue's record of the latest recovery. Tables and revisions from before it might have been lost.</summary>
-/// <param name="ClockOffset">The sum of all <c>--bump-revision</c> values so far. See <see cref="HistoryBreak.Above"/>.</param>
+/// <param name="ClockOffset">The sum of all <c>--bump-revision</c> values so far. See <see cref="HistoryBreak.ChooseRevision"/>.</param>
 /// <param name="Bump">The <c>--bump-revision</c> of this recovery.</param>
 /// <param name="Floors">The history breaks that this recovery requires. Null if it began an epoch, which requires them itself.</param>
 /// <param name="Promotions">The latest forced promotions. 1.0.0-rc.1 records none.</param>
@@ -16,14 +16,14 @@ internal sealed record RecoveryRecord(
     private const int MaxPromotions = 16;
 
     public RecoveryRecord AfterPromotion(SiteEpoch epoch, SiteEpoch latestKnown, long bump) => new(
-        CatalogueRecords.CurrentFormat, ClockOffset + bump, bump, Floors: null,
+        CatalogueRecordCodec.CurrentFormat, ClockOffset + bump, bump, Floors: null,
         [.. (Promotions ?? []).Append(new ForcedPromotion(epoch.Site, epoch.Number, latestKnown.Number)).TakeLast(MaxPromotions)]);
 
     /// <summary>Finds the promotion that has outranked a site's epoch without knowing of it.</summary>
     public ForcedPromotion? FindRival(Guid site, long epoch) =>
         Promotions?.FirstOrDefault(promotion => promotion.Site != site && promotion.LatestKnownEpoch < epoch && epoch <= promotion.Epoch);
 
-    public PutCommand ToCommand() => new(CatalogueKeys.Recovery, CatalogueRecords.Encode(this), WantPrevious: false);
+    public PutCommand ToCommand() => new(CatalogueKeys.RecoveryKey, CatalogueRecordCodec.Encode(this), WantPrevious: false);
 }
 
 /// <summary>For each table older than a recovery: the revision that its history break must reach before it accepts writes.</summary>

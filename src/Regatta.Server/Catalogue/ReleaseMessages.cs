@@ -11,7 +11,7 @@ namespace Regatta.Server.Catalogue;
 internal static class ReleaseMessages
 {
     // The maximum bake time per ring for a rollback. It leaves applications time to accept or reject the data.
-    private const long LongestRollbackBakeMs = 30_000;
+    private const long MaxRollbackBakeMs = 30_000;
 
     public static ByteString? OldValue(this ValueChange change) => change.HasBefore ? change.Before : null;
 
@@ -19,10 +19,9 @@ internal static class ReleaseMessages
 
     public static ByteString? NewValue(this Hotfix hotfix) => hotfix.HasValue ? hotfix.Value : null;
 
-    /// <returns>The highest hotfix id, or 0 if there are no hotfixes.</returns>
-    public static long LatestId(this IEnumerable<Hotfix> hotfixes) => hotfixes.Select(static fix => fix.Id).DefaultIfEmpty().Max();
+    public static long LatestHotfixId(this IEnumerable<Hotfix> hotfixes) => hotfixes.Select(static fix => fix.Id).DefaultIfEmpty().Max();
 
-    public static ValueChange Change(ByteString key, ByteString? before, ByteString? after)
+    public static ValueChange CreateChange(ByteString key, ByteString? before, ByteString? after)
     {
         ValueChange change = new() { Key = key };
         if (before is not null)
@@ -32,7 +31,7 @@ internal static class ReleaseMessages
         return change;
     }
 
-    public static ChangeCounts Counts(this IReadOnlyList<ValueChange> changes) => new()
+    public static ChangeCounts CountChanges(this IReadOnlyList<ValueChange> changes) => new()
     {
         Added = changes.Count(static change => !change.HasBefore),
         Changed = changes.Count(static change => change.HasBefore && change.HasAfter),
@@ -43,7 +42,8 @@ internal static class ReleaseMessages
         keys.OrderBy(static key => key.Memory, KeyComparer.Instance);
 
     /// <summary>Returns the release with the given id, or null if it never existed or has been dropped from the release history.</summary>
-    public static Release? Find(this Decision decision, long release) => decision.Releases.FirstOrDefault(kept => kept.Id == release);
+    public static Release? FindRelease(this Decision decision, long releaseId) =>
+        decision.Releases.FirstOrDefault(candidate => candidate.Id == releaseId);
 
     /// <summary>
     /// Whether the release state needs recovery: the table has had a history break since the state was written, or the leader site has
@@ -56,24 +56,25 @@ internal static class ReleaseMessages
         decision.NeedsRecovery(table.Break.Revision, table.Epoch);
 
     /// <summary>Returns the completed releases in the release history, oldest first. The last one is the current stable release.</summary>
-    public static IEnumerable<Release> Completed(this Decision decision) =>
+    public static IEnumerable<Release> CompletedReleases(this Decision decision) =>
         decision.Releases.Where(static release => release.State == Release.Types.State.Completed);
 
     /// <summary>Returns a release's changes, except those to keys that a later hotfix has overwritten.</summary>
-    public static IEnumerable<ValueChange> Effective(this Decision decision, StagedView table, long release)
+    public static IEnumerable<ValueChange> EffectiveChanges(this Decision decision, StagedView table, long releaseId)
     {
-        HashSet<ByteString> overridden = [.. decision.Hotfixes.Where(fix => fix.Id > release).Select(static fix => fix.Key)];
-        return table.ReadChanges(release).Where(change => !overridden.Contains(change.Key));
+        HashSet<ByteString> overridden = [.. decision.Hotfixes.Where(fix => fix.Id > releaseId).Select(static fix => fix.Key)];
+        return table.ReadChanges(releaseId).Where(change => !overridden.Contains(change.Key));
     }
 
     /// <summary>The keys with an active hotfix. Releases do not change these keys.</summary>
     public static HashSet<ByteString> HotfixedKeys(this Decision decision) =>
         [.. decision.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
 
-    public static bool IsRollingBack(this Decision decision) => decision.Find(decision.Release) is { RollbackTo: > 0 };
+    public static bool IsRollingBack(this Decision decision) => decision.FindRelease(decision.Release) is { RollbackTo: > 0 };
 
     /// <summary>The index of the ring in which the current release is being evaluated, or -1 if there is none.</summary>
-    public static int RingIndex(this Decision decision) => decision.Rings.Select(static ring => ring.Name).ToList().IndexOf(decision.Ring);
+    public static int CurrentRingIndex(this Decision decision) =>
+        decision.Rings.Select(static ring => ring.Name).ToList().IndexOf(decision.Ring);
 
     public static bool IsInLastRing(this Decision decision) => decision.Ring == decision.Rings[^1].Name;
 
@@ -82,8 +83,8 @@ internal static class ReleaseMessages
     {
         if (decision.Phase == ReleasePhase.AwaitingApproval || (decision.IsRollingBack() && decision.IsInLastRing()))
             return TimeSpan.Zero;
-        long planned = (long)decision.Plan.Rings[decision.RingIndex()].BakeMs;
-        return TimeSpan.FromMilliseconds(decision.IsRollingBack() ? Math.Min(planned, LongestRollbackBakeMs) : planned);
+        long plannedMs = (long)decision.Plan.Rings[decision.CurrentRingIndex()].BakeMs;
+        return TimeSpan.FromMilliseconds(decision.IsRollingBack() ? Math.Min(plannedMs, MaxRollbackBakeMs) : plannedMs);
     }
 
     public static bool IsOverdue(this Decision decision, DateTimeOffset now) =>
@@ -93,10 +94,9 @@ internal static class ReleaseMessages
     /// Returns a copy of the health data stored for the current release, such as rejections by applications. Returns an empty record if the
     /// stored data belongs to another release, which can happen after a recovery.
     /// </summary>
-    public static KeptEvidence CopyKept(this Decision decision) =>
+    public static KeptEvidence CloneEvidence(this Decision decision) =>
         decision.Kept?.Release == decision.Release ? decision.Kept.Clone() : new KeptEvidence { Release = decision.Release };
 
-    /// <summary>The ring that a site belongs to.</summary>
     public static RingPlan RingOf(this ReleasePlan plan, string site) =>
         plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Matches(pattern, site))) ?? plan.Rings[^1];
 

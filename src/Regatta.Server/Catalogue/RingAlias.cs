@@ -19,87 +19,94 @@ namespace Regatta.Server.Catalogue;
 internal sealed class RingAlias(
     ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger)
 {
-    private (ServedTable Source, long Planned)[] _announced = [];
+    private (ServedTable Source, long Planned)[] _lastReadSources = [];
 
     /// <summary>
     /// Raised shortly after a different table starts to serve the reads of a staged table, for example when the ring's content has been
     /// replicated to this node.
     /// </summary>
-    public Signal Changed { get; } = new();
+    public WakeAllSignal ReadSourceChanged { get; } = new();
 
     /// <summary>
     /// Returns the table to read from. For a staged table, that is the copy with the content released to this site's ring, if this node has
     /// that copy. In all other cases it is the given table.
     /// </summary>
-    public ServedTable Serving(ServedTable table) => Resolve(table)?.Ring ?? table;
+    public ServedTable GetReadSource(ServedTable table) => Resolve(table)?.RingTable ?? table;
 
     /// <summary>Whether the table's reads could still be redirected to a ring table. False once it has been deleted or replaced.</summary>
     public bool MayGetRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
 
-    /// <summary>Whether staged releases are being turned off for the table, which also removes its draft and ring tables.</summary>
-    public bool IsEnding(ServedTable table) => staged.DecisionOf(table)?.Phase == ReleasePhase.Removing;
+    public bool IsRemovingStaging(ServedTable table) => staged.GetDecision(table)?.Phase == ReleasePhase.Removing;
 
     /// <summary>Returns a reply header with the newest revision that readers of the table can see on this node.</summary>
-    public ReplyHeader Newest(ServedTable table) =>
-        Resolve(table) is { } choice ? table.Header(choice.Shown(choice.Source.Group.Reader.Revision)) : table.Header();
+    public ReplyHeader LatestHeader(ServedTable table) =>
+        Resolve(table) is { } choice ? table.Header(choice.ToClientRevision(choice.Source.Group.Reader.Revision)) : table.Header();
 
     /// <summary>Determines which table serves the reads of a staged table on this node.</summary>
     /// <returns>Null if the table is not staged, or if this node has not finished its initial sync of the table.</returns>
-    public RingChoice? Resolve(ServedTable? table)
+    public StagedReadSource? Resolve(ServedTable? table)
     {
-        if (table?.Group.Reader.Staging is not { IsStaged: true, IsRing: false })
+        if (table?.Group.Reader.Staging is not { IsStaged: true, IsRingCopy: false })
             return null;
-        (TableSnapshot, long) now = (served.Snapshot, table.Group.Reader.Revision);
-        RingChoice? last = table.LastChoice;
-        if (last is { Ring.HasArrived: true } && last.MadeAt == now)
-            return last;
+        (ServedTableSet, long) version = (served.Snapshot, table.Group.Reader.Revision);
+        StagedReadSource? cached = table.CachedRingChoice;
+        if (cached is { RingTable.IsInitialSyncDone: true } && cached.CacheKey == version)
+            return cached;
         try
         {
-            return table.LastChoice = table.HasArrived ? Choose(table, now) : null;
+            return table.CachedRingChoice = table.IsInitialSyncDone ? Choose(table, version) : null;
         }
         catch (TableClosedException)
         {
             // The table was closed because it is being deleted or replaced by a snapshot. Fall back to the cached result.
-            return last;
+            return cached;
         }
     }
 
     /// <summary>
-    /// Raises <c>Changed</c> whenever reads of a staged table are redirected, for example to a ring table that has just finished its
-    /// initial sync. Runs until cancelled.
+    /// Raises <c>ReadSourceChanged</c> whenever reads of a staged table are redirected, for example to a ring table that has just finished
+    /// its initial sync. Runs until cancelled.
     /// </summary>
-    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AnnounceAsync, [served.Published], time, logger, stopping);
+    public Task RunAsync(CancellationToken stopping) =>
+        WorkLoop.RunAsync(NotifyIfChangedAsync, [served.TablesPublished], time, logger, stopping);
 
-    private RingChoice? Choose(ServedTable table, (TableSnapshot Tables, long Revision) now)
+    private StagedReadSource? Choose(ServedTable table, (ServedTableSet Tables, long Revision) version)
     {
         // A staged table that was restored from a backup under another name has no ring tables.
-        if (staged.DecisionOf(table) is not { } decision || decision.Table != table.Name)
+        if (staged.GetDecision(table) is not { } decision || decision.Table != table.Name)
             return null;
         string name = decision.Plan.RingOf(options.ClusterName).Name;
-        RingTarget target = decision.Rings.First(one => one.Name == name);
+        RingTarget target = decision.Rings.First(candidate => candidate.Name == name);
         ServedTable? ring = staged.FindRing(table, target);
-        RingChoice choice = new(table, ring, ByteString.CopyFromUtf8(StagedName.RingOf(table.Name, name)), target.Slot, decision.Planned);
-        ServedTable? current = now.Tables.Find(table.Name);
+        StagedReadSource choice =
+            new(table, ring, ByteString.CopyFromUtf8(StagedTableNames.RingOf(table.Name, name)), target.Slot, decision.Planned);
+        ServedTable? current = version.Tables.Find(table.Name);
         if (current == table)
-            return choice with { MadeAt = now };
+            return choice with { CacheKey = version };
         // A restore has replaced this table. Until this node has synced the new table, keep serving the old table's copy for this site's
         // ring.
-        return current is { HasArrived: false } && ring?.Group.Reader.Staging.Fork < current.First ? choice : choice with { Ring = null };
+        return current is { IsInitialSyncDone: false } && ring?.Group.Reader.Staging.ForkRevision < current.FirstRevision
+            ? choice
+            : choice with { RingTable = null };
     }
 
-    private Task<TimeSpan> AnnounceAsync(NextChange next, CancellationToken stopping)
+    private Task<TimeSpan> NotifyIfChangedAsync(ChangeWaiter waiter, CancellationToken stopping)
     {
         IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
         // Reads of a staged table can move to another table when its release plan (which assigns sites to rings) changes, or when a ring's
         // copy of it finishes its initial sync. Watch for both.
-        HashSet<string> names = [.. tables.Select(static table => table.Name).Where(StagedName.IsCompanion).Select(StagedName.TableOf)];
+        HashSet<string> names =
+            [.. tables.Select(static table => table.Name).Where(StagedTableNames.IsDraftOrRing).Select(StagedTableNames.TableOf)];
         ServedTable[] watched = [.. tables.Where(table =>
-            StagedName.IsRing(table.Name) ? !table.HasArrived : names.Contains(table.Name) || table.Group.Reader.Staging.IsStaged)];
-        Array.ForEach(watched, table => table.WatchedBy(next));
-        (ServedTable, long)[] sources = [.. tables.Select(Resolve).OfType<RingChoice>().Select(static one => (one.Source, one.Planned))];
-        if (!sources.SequenceEqual(_announced))
-            Changed.Raise();
-        _announced = sources;
-        return Task.FromResult(watched.Length > 0 ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan);
+            StagedTableNames.IsRing(table.Name)
+                ? !table.IsInitialSyncDone
+                : names.Contains(table.Name) || table.Group.Reader.Staging.IsStaged)];
+        Array.ForEach(watched, table => table.SubscribeToInitialSync(waiter));
+        (ServedTable, long)[] sources =
+            [.. tables.Select(Resolve).OfType<StagedReadSource>().Select(static choice => (choice.Source, choice.PlanRevision))];
+        if (!sources.SequenceEqual(_lastReadSources))
+            ReadSourceChanged.Raise();
+        _lastReadSources = sources;
+        return Task.FromResult(watched.Length > 0 ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan);
     }
 }

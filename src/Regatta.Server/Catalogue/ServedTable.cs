@@ -12,7 +12,7 @@ namespace Regatta.Server.Catalogue;
 /// </summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {
-    private volatile ServedTable? _replaced;
+    private volatile ServedTable? _predecessor;
 
     public string Name { get; } = name;
 
@@ -20,14 +20,13 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     public ITableGroup Group { get; } = group;
 
-    /// <inheritdoc cref="CatalogueTable.First"/>
-    public long First { get; init; }
+    /// <inheritdoc cref="CatalogueTable.FirstRevision"/>
+    public long FirstRevision { get; init; }
 
-    /// <inheritdoc cref="CatalogueTable.GoShard"/>
-    public long GoShard { get; init; }
+    /// <inheritdoc cref="CatalogueTable.GoShardId"/>
+    public long GoShardId { get; init; }
 
-    /// <summary>The size limits of requests to this table.</summary>
-    public Limits Limits { get; init; } = Limits.Default;
+    public Limits RequestLimits { get; init; } = Limits.Default;
 
     /// <summary>
     /// Whether an import blocks writes (<see cref="CatalogueState.IsReadOnly"/>), as last read from the catalogue. Leases do not expire
@@ -36,59 +35,56 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     public bool IsReadOnly { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>For a staged table, caches which ring's copy serves its reads on this node. Set by <see cref="RingAlias"/>.</summary>
-    public RingChoice? LastChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    public StagedReadSource? CachedRingChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     public TableFreshness Freshness { get; } = new(group);
 
-    public Arrival Arrival { get; init; } = new(0);
+    public InitialSyncTarget InitialSync { get; init; } = new(0);
 
-    /// <summary>Returns the known damage to the table's files on this node, or null.</summary>
     public Func<string?> FindDamage { get; init; } = static () => null;
 
-    /// <summary>Timestamp of when this node opened the table.</summary>
-    public long Opened { get; init; }
+    public long OpenedAt { get; init; }
 
     /// <summary>
     /// Whether this node has finished its initial sync of the table. Before that, keys not yet copied would appear deleted.
     /// </summary>
-    public bool HasArrived => (CompleteAt == 0 || CompleteAt <= Group.Reader.Revision) && !Group.Reader.IsErased;
+    public bool IsInitialSyncDone => (InitialSyncRevision == 0 || InitialSyncRevision <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
     /// <summary>
     /// The old table that this one replaced in a restore, or null. The old table no longer changes, and is kept until the new one has been
     /// replicated to this node.
     /// </summary>
-    public ServedTable? Replaced
+    public ServedTable? Predecessor
     {
-        get => _replaced;
-        set => _replaced = value;
+        get => _predecessor;
+        set => _predecessor = value;
     }
 
-    /// <summary>The error message for requests that come before this node has finished its initial sync of the table.</summary>
-    public string NotArrived => $"table '{Name}' has not been replicated to this node yet: " + (CompleteAt < Arrival.Unknown
-        ? $"the node is at revision {Group.Reader.Revision} of {CompleteAt}"
-        : "the node is waiting for the leader site to answer");
+    public string StillSyncingMessage =>
+        $"table '{Name}' has not been replicated to this node yet: " + (InitialSyncRevision < InitialSyncTarget.UnknownRevision
+            ? $"the node is at revision {Group.Reader.Revision} of {InitialSyncRevision}"
+            : "the node is waiting for the leader site to answer");
 
-    private long CompleteAt => Math.Max(First, Arrival.Revision);
+    private long InitialSyncRevision => Math.Max(FirstRevision, InitialSync.TargetRevision);
 
-    /// <summary>Completes when this node has finished its initial sync of the table, or when the wait is cancelled.</summary>
-    public Task WaitForArrivalAsync(TimeProvider time, CancellationToken cancellationToken) =>
-        HasArrived ? Task.CompletedTask : NextChange.TryUntilAsync(next => WatchedBy(next).HasArrived, time, cancellationToken);
+    public Task WaitForInitialSyncAsync(TimeProvider time, CancellationToken cancellationToken) =>
+        IsInitialSyncDone
+            ? Task.CompletedTask
+            : ChangeWaiter.TryWaitUntilAsync(waiter => SubscribeToInitialSync(waiter).IsInitialSyncDone, time, cancellationToken);
 
     /// <summary>
-    /// Makes a wait on <c>next</c> end when this table's initial sync might have finished. If the sync has already finished, the wait ends
-    /// at the table's next revision.
+    /// Makes a wait on <c>waiter</c> end when this table's initial sync might have finished. If the sync has already finished, the wait
+    /// ends at the table's next revision.
     /// </summary>
     /// <returns>This table.</returns>
-    public ServedTable WatchedBy(NextChange next)
+    public ServedTable SubscribeToInitialSync(ChangeWaiter waiter)
     {
-        next.Of(Arrival.Changed);
-        next.Of(Group, CompleteAt);
+        waiter.Register(InitialSync.Changed);
+        waiter.Register(Group, InitialSyncRevision);
         return this;
     }
 
-    /// <summary>Creates a reply header for this table at <paramref name="revision"/>.</summary>
     public ReplyHeader Header(long revision) => new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId);
 
-    /// <summary>Creates a reply header with the table's latest revision on this node.</summary>
     public ReplyHeader Header() => Header(Group.Reader.Revision);
 }

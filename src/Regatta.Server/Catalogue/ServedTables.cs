@@ -8,79 +8,78 @@ namespace Regatta.Server.Catalogue;
 /// </summary>
 internal sealed class ServedTables
 {
-    private const string Elsewhere = "try again, or use another site";
+    private const string RetryHint = "try again, or use another site";
 
-    private volatile TableSnapshot _snapshot = TableSnapshot.Empty;
-    private volatile ServerError? _closed;
+    private volatile ServedTableSet _snapshot = ServedTableSet.Empty;
+    private volatile ServerError? _closeError;
 
-    public TableSnapshot Snapshot => _snapshot;
+    public ServedTableSet Snapshot => _snapshot;
 
     /// <summary>The revision that this node's copy of the catalogue must reach to finish its initial sync.</summary>
-    public Arrival CatalogueArrival { get; init; } = new(0);
+    public InitialSyncTarget CatalogueInitialSync { get; init; } = new(0);
 
-    /// <inheritdoc cref="ArrivalStore.HadCatalogue"/>
+    /// <inheritdoc cref="InitialSyncStore.HadCatalogue"/>
     public bool HadCatalogue { get; init; }
 
     /// <summary>
     /// Whether this node has finished its initial sync of the catalogue and opened the tables listed in it. Until then, the node's list of
     /// tables and its access rules are incomplete.
     /// </summary>
-    public bool HasCatalogue => _snapshot.Revision >= CatalogueArrival.Revision;
+    public bool HasCatalogue => _snapshot.CatalogueRevision >= CatalogueInitialSync.TargetRevision;
 
     /// <summary>The error that all calls get once the node has stopped or failed. Null while the node is serving.</summary>
-    public ServerError? Closed => _closed;
+    public ServerError? CloseError => _closeError;
 
     /// <summary>
     /// Whether the node started without a quorum and is serving the data on its own disk. Startup completes once a quorum is reachable.
     /// </summary>
-    public bool IsProvisional { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    public bool IsServingBeforeQuorum { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>Raised when a new set of tables is published, which happens after every change of the catalogue.</summary>
-    public Signal Published { get; } = new();
+    public WakeAllSignal TablesPublished { get; } = new();
 
-    /// <summary>Raised when this site's placement (the set of tables that it is allowed to have) changes.</summary>
-    public Signal PlacementChanged { get; } = new();
+    public WakeAllSignal PlacementChanged { get; } = new();
 
     /// <exception cref="ServerException">This site is not allowed to have the table.</exception>
     public void ThrowIfExcluded(ByteString name)
     {
-        if (_snapshot.Exclusion(name.Span) is { } exclusion)
+        if (_snapshot.CheckAllowed(name.Span) is { } exclusion)
             throw exclusion.ToException();
     }
 
     /// <exception cref="ServerException">The node is stopping or has failed.</exception>
     public void ThrowIfClosed()
     {
-        if (_closed is { } closed)
-            throw closed.ToException();
+        if (_closeError is { } error)
+            throw error.ToException();
     }
 
     /// <exception cref="ServerException">The node has not received the list of tables yet, is stopping, or has failed.</exception>
-    public void ThrowUnlessListed()
+    public void ThrowIfNoCatalogue()
     {
         ThrowIfClosed();
         if (!HasCatalogue)
-            throw ServerError.Unavailable($"the list of tables has not been replicated to this node yet; {Elsewhere}").ToException();
+            throw ServerError.Unavailable($"the list of tables has not been replicated to this node yet; {RetryHint}").ToException();
     }
 
     /// <exception cref="ServerException">
     /// The table does not exist, is still in its initial sync or is damaged, or the node is stopping or has failed.
     /// </exception>
-    public ServedTable Get(ByteString name) => GetOpen(name) is var table && table.HasArrived
+    public ServedTable Get(ByteString name) => GetEvenIfSyncing(name) is var table && table.IsInitialSyncDone
         ? table
-        : throw ServerError.Unavailable($"{table.NotArrived}; {Elsewhere}").ToException();
+        : throw ServerError.Unavailable($"{table.StillSyncingMessage}; {RetryHint}").ToException();
 
     /// <summary>
     /// Like <see cref="Get"/>, but also returns a table that is still in its initial sync. For calls that do not expose its content.
     /// </summary>
-    public ServedTable GetOpen(ByteString name)
+    public ServedTable GetEvenIfSyncing(ByteString name)
     {
-        if (_snapshot.TryGet(name.Span, out ServedTable? table) && _closed is null)
-            return table.Group.Withheld is { } reason
+        if (_snapshot.TryGet(name.Span, out ServedTable? table) && _closeError is null)
+            return table.Group.UnavailableReason is { } reason
                 ? throw new ServerError(ErrorKind.Unavailable,
                     $"table '{table.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException()
                 : table;
-        throw (_closed ?? (name.IsEmpty ? ServerError.TableMustBeSet : null) ?? _snapshot.Fault(name.Span)
+        throw (_closeError ?? (name.IsEmpty ? ServerError.TableMustBeSet : null) ?? _snapshot.FindFault(name.Span)
             ?? ServerError.TableNotFound).ToException();
     }
 
@@ -89,20 +88,22 @@ internal sealed class ServedTables
     /// it only for calls that accept stale data.
     /// </summary>
     public ServedTable? FindReplaced(ByteString name) =>
-        _closed is null && Find(name) is { Replaced: { Group.Withheld: null } replaced, HasArrived: false } ? replaced : null;
+        _closeError is null && Find(name) is { Predecessor: { Group.UnavailableReason: null } replaced, IsInitialSyncDone: false }
+            ? replaced
+            : null;
 
     /// <summary>Returns the table even if it cannot currently be served, or null if this node does not have it.</summary>
     public ServedTable? Find(ByteString name) => _snapshot.TryGet(name.Span, out ServedTable? table) ? table : null;
 
-    public void Publish(TableSnapshot snapshot)
+    public void Publish(ServedTableSet snapshot)
     {
-        Placement? before = _snapshot.Placement;
+        Placement? previous = _snapshot.Placement;
         _snapshot = snapshot;
-        Published.Raise();
-        if (snapshot.Placement != before)
+        TablesPublished.Raise();
+        if (snapshot.Placement != previous)
             PlacementChanged.Raise();
     }
 
     /// <summary>Makes all further calls fail with the given reason. If called more than once, the first reason is kept.</summary>
-    public void Close(string reason) => _closed ??= new ServerError(ErrorKind.Unavailable, reason);
+    public void Close(string reason) => _closeError ??= new ServerError(ErrorKind.Unavailable, reason);
 }

@@ -9,23 +9,24 @@ namespace Regatta.Server.Catalogue;
 /// </summary>
 internal sealed class StagedTables(ServedTables served)
 {
-    private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisions = [];
+    private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisionCache = [];
 
     /// <summary>All staged tables that this node has finished syncing, excluding their ring tables.</summary>
     public IEnumerable<ServedTable> All =>
-        served.Snapshot.Tables.Where(static table => table.Group.Reader.Staging is { IsStaged: true, IsRing: false } && table.HasArrived);
+        served.Snapshot.Tables.Where(
+            static table => table.Group.Reader.Staging is { IsStaged: true, IsRingCopy: false } && table.IsInitialSyncDone);
 
-    public static StagedView Open(ServedTable table) => new(table.Group.Reader, table.Incarnation);
+    public static StagedView OpenView(ServedTable table) => new(table.Group.Reader, table.Incarnation);
 
-    public static ServerError NotStaged(string name) => new(ErrorKind.TableNotStaged, StagedName.IsCompanion(name)
-        ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedName.TableOf(name)}'"
+    public static ServerError NotStagedError(string name) => new(ErrorKind.TableNotStaged, StagedTableNames.IsDraftOrRing(name)
+        ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedTableNames.TableOf(name)}'"
         : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
 
     /// <summary>Reads a ring's release state from the table that stores the ring's content.</summary>
     /// <param name="ring">The ring's table. It must have finished its initial sync on this node.</param>
-    public static RingState StateOf(ServedTable ring)
+    public static RingState ReadRingState(ServedTable ring)
     {
-        using StagedView view = Open(ring);
+        using StagedView view = OpenView(ring);
         return view.ReadRingState();
     }
 
@@ -33,46 +34,47 @@ internal sealed class StagedTables(ServedTables served)
     /// Returns the table's latest decision (the record of what each ring should contain), or null if the table is not staged. The result is
     /// shared and must not be modified.
     /// </summary>
-    public Decision? DecisionOf(ServedTable table)
+    public Decision? GetDecision(ServedTable table)
     {
-        if (!_decisions.TryGetValue(table, out Tuple<long, Decision?>? cached) || cached.Item1 != table.Group.Reader.Revision)
+        if (!_decisionCache.TryGetValue(table, out Tuple<long, Decision?>? cached) || cached.Item1 != table.Group.Reader.Revision)
         {
-            using StagedView view = Open(table);
-            _decisions.AddOrUpdate(table, cached = new(view.Keys.Revision, view.ReadDecision()));
+            using StagedView view = OpenView(table);
+            _decisionCache.AddOrUpdate(table, cached = new(view.KeyView.Revision, view.ReadDecision()));
         }
 
         return cached.Item2;
     }
 
     /// <summary>
-    /// Waits until <c>holds</c> returns true. Calls it again whenever the named table, its draft or one of its rings changes.
+    /// Waits until <c>condition</c> returns true. Calls it again whenever the named table, its draft or one of its rings changes.
     /// </summary>
     /// <returns>False if the wait was cancelled.</returns>
-    public Task<bool> TryUntilAsync(string name, Func<bool> holds, TimeProvider time, CancellationToken token) => NextChange.TryUntilAsync(
-        next =>
-        {
-            next.Of(served.Published);
-            foreach (ServedTable table in served.Snapshot.Tables.Where(table => StagedName.TableOf(table.Name) == name))
-                table.WatchedBy(next);
-            return holds();
-        },
-        time, token);
+    public Task<bool> TryWaitUntilAsync(string name, Func<bool> condition, TimeProvider time, CancellationToken token) =>
+        ChangeWaiter.TryWaitUntilAsync(
+            waiter =>
+            {
+                waiter.Register(served.TablesPublished);
+                foreach (ServedTable table in served.Snapshot.Tables.Where(table => StagedTableNames.TableOf(table.Name) == name))
+                    table.SubscribeToInitialSync(waiter);
+                return condition();
+            },
+            time, token);
 
     /// <summary>Returns all tables named <c>TABLE@RING</c> for the given table, including those of obsolete rings.</summary>
-    public IEnumerable<ServedTable> NamedAfter(ServedTable table) =>
-        served.Snapshot.Tables.Where(ring => StagedName.IsRing(ring.Name) && StagedName.TableOf(ring.Name) == table.Name);
+    public IEnumerable<ServedTable> GetRingTables(ServedTable table) =>
+        served.Snapshot.Tables.Where(ring => StagedTableNames.IsRing(ring.Name) && StagedTableNames.TableOf(ring.Name) == table.Name);
 
     /// <summary>
     /// Whether <c>ring</c>, a copy of the staged table, can serve reads for the ring that <c>target</c> describes. The copy must have
     /// finished its initial sync, and must not be left over from an earlier release plan or from before a restore.
     /// </summary>
-    public static bool Serves(ServedTable ring, ServedTable table, RingTarget target) =>
-        ring.HasArrived && ring.Group.Reader.Staging is var staging && staging.Slot == target.Slot
-            && staging.Since == table.Group.Reader.Staging.Since && staging.Fork >= table.First;
+    public static bool CanServe(ServedTable ring, ServedTable table, RingTarget target) =>
+        ring.IsInitialSyncDone && ring.Group.Reader.Staging is var staging && staging.RingSlot == target.Slot
+            && staging.StagedSinceRevision == table.Group.Reader.Staging.StagedSinceRevision && staging.ForkRevision >= table.FirstRevision;
 
     /// <summary>
-    /// Returns the table that stores a ring's content, or null if this node has no usable one (see <see cref="Serves"/>).
+    /// Returns the table that stores a ring's content, or null if this node has no usable one (see <see cref="CanServe"/>).
     /// </summary>
     public ServedTable? FindRing(ServedTable table, RingTarget target) =>
-        served.Snapshot.Find(StagedName.RingOf(table.Name, target.Name)) is { } ring && Serves(ring, table, target) ? ring : null;
+        served.Snapshot.Find(StagedTableNames.RingOf(table.Name, target.Name)) is { } ring && CanServe(ring, table, target) ? ring : null;
 }

@@ -16,45 +16,46 @@ namespace Regatta.Server.Catalogue;
 /// </remarks>
 internal sealed class StagedView(ITableReader table, Incarnation incarnation) : IDisposable
 {
-    private const long StateRecord = 0;
+    private const long StateRecordId = 0;
 
-    public ITableView Keys { get; } = table.OpenView();
+    public ITableView KeyView { get; } = table.OpenView();
 
     // Keep the initializers in this order: Keys, Epoch, Break. A forced promotion can happen between these reads. If Keys or Epoch is from
     // after the promotion, then Break (the revision of the latest history break) must be too.
     public SiteEpoch Epoch { get; } = table.Epoch;
 
-    public long Break { get; } = table.Break.Revision;
+    public long HistoryBreakRevision { get; } = table.Break.Revision;
 
-    public Staging Staging { get; } = table.Staging;
+    public StagedRevisionScheme Staging { get; } = table.Staging;
 
-    public static HiddenRecord RecordOf(IMessage? state) => new(StateRecord, state?.ToByteArray());
+    public static HiddenRecord ToStateRecord(IMessage? state) => new(StateRecordId, state?.ToByteArray());
 
-    /// <summary>Builds a transaction operation that puts or deletes a key.</summary>
-    /// <param name="value">The new value, or null to delete the key.</param>
-    public static TxnOp Write(ByteString key, ByteString? value) => value is null
+    public static TxnOp PutOrDelete(ByteString key, ByteString? value) => value is null
         ? new TxnOp.DeleteRange(KeyRange.Single(key.Memory), WantPrevious: false, WantCount: false)
         : new TxnOp.Put(key.Memory, value.Memory, WantPrevious: false);
 
     /// <summary>Reads the record that says what each ring should contain.</summary>
     /// <returns>Null if the table is not staged, or if this is a view of one of its rings.</returns>
     public Decision? ReadDecision() =>
-        !Staging.IsRing && Keys.GetHidden(StateRecord) is { IsEmpty: false } record ? Decision.Parser.ParseFrom(record.Span) : null;
+        !Staging.IsRingCopy && KeyView.GetHiddenRecord(StateRecordId) is { IsEmpty: false } record
+            ? Decision.Parser.ParseFrom(record.Span)
+            : null;
 
     /// <summary>Reads a ring's release state. Valid only if this view shows a ring's copy of a staged table.</summary>
-    public RingState ReadRingState() => RingState.Parser.ParseFrom(Keys.GetHidden(StateRecord).Span);
+    public RingState ReadRingState() => RingState.Parser.ParseFrom(KeyView.GetHiddenRecord(StateRecordId).Span);
 
-    public IReadOnlyList<ValueChange> ReadChanges(long release) => ReleaseChanges.Parser.ParseFrom(Keys.GetHidden(release).Span).Changes;
+    public IReadOnlyList<ValueChange> ReadChanges(long releaseId) =>
+        ReleaseChanges.Parser.ParseFrom(KeyView.GetHiddenRecord(releaseId).Span).Changes;
 
-    public static long HashRecord(long release) => release + 1;
+    public static long HashRecordId(long releaseId) => releaseId + 1;
 
-    public ChangeHashes ReadHashes(long release) => ChangeHashes.Parser.ParseFrom(Keys.GetHidden(HashRecord(release)).Span);
+    public ChangeHashes ReadHashes(long releaseId) => ChangeHashes.Parser.ParseFrom(KeyView.GetHiddenRecord(HashRecordId(releaseId)).Span);
 
-    /// <summary>Returns the key's value, or null if the key does not exist.</summary>
-    public ByteString? Get(ByteString key) => Keys.TryGet(key.Span, out _, out ReadOnlyMemory<byte> value) ? WireBytes.Bytes(value) : null;
+    public ByteString? Get(ByteString key) =>
+        KeyView.TryGet(key.Span, out _, out ReadOnlyMemory<byte> value) ? WireBytes.Wrap(value) : null;
 
-    public ReleaseCommand Command(long revision, Staging staging, ImmutableArray<HiddenRecord> records) =>
-        new(incarnation, Keys.Revision, revision, staging) { Records = records };
+    public ReleaseCommand CreateCommand(long revision, StagedRevisionScheme staging, ImmutableArray<HiddenRecord> records) =>
+        new(incarnation, KeyView.Revision, revision, staging) { HiddenRecords = records };
 
-    public void Dispose() => Keys.Dispose();
+    public void Dispose() => KeyView.Dispose();
 }

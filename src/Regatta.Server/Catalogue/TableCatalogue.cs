@@ -14,22 +14,22 @@ namespace Regatta.Server.Catalogue;
 /// A table is created or deleted in a single transaction, so if several callers race, exactly one succeeds. The revision that creates a
 /// table determines its Raft group id and its incarnation number, which distinguishes it from earlier tables of that name.
 /// </remarks>
-internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvider time)
+internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProvider time)
 {
-    private static readonly TimeSpan LookAgain = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
 
-    private volatile bool _mayFollowGo = GoHistory.Is(history);
-    private volatile ParsedSiteNodes? _siteNodes;
-    private volatile ParsedFloors? _floors;
+    private volatile bool _mayFollowGo = GoRegattaHistoryId.IsGoId(historyId);
+    private volatile CachedSiteNodes? _siteNodeCache;
+    private volatile CachedBreakFloors? _breakFloorCache;
 
     public ITableGroup Group { get; } = group;
 
     /// <summary>
     /// A random id shared by all sites that replicate the same data. It is generated when the first leader site is created.
     /// </summary>
-    public Guid History => history;
+    public Guid HistoryId => historyId;
 
-    public Incarnation Incarnation => new(history, CatalogueKeys.CatalogueIncarnation);
+    public Incarnation Incarnation => new(historyId, CatalogueKeys.CatalogueIncarnation);
 
     /// <summary>
     /// Whether the leader site runs Go Regatta (jamf/regatta), which numbers groups differently and has no epochs, staleness reports or
@@ -44,26 +44,25 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>The latest site epoch that this node knows of. Each promotion of a site starts a new epoch.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
-    public CataloguePlace Place => new(Epoch, Group.Reader.Revision);
+    public CatalogueVersion Version => new(Epoch, Group.Reader.Revision);
 
     /// <summary>
     /// Records that the leader site no longer runs Go Regatta (jamf/regatta). Call this when a reply from the leader site contains this
-    /// catalogue's <c>History</c> id. Go Regatta never sends such an id.
+    /// catalogue's <c>HistoryId</c> id. Go Regatta never sends such an id.
     /// </summary>
-    public void NoteRegattaLeaderSite() => _mayFollowGo = false;
+    public void RecordNonGoLeaderSite() => _mayFollowGo = false;
 
-    /// <summary>Describes the catalogue's Raft group.</summary>
-    public static GroupSpec Spec(Guid history)
+    public static GroupSpec CreateGroupSpec(Guid historyId)
     {
-        GroupSpec spec = new(CatalogueKeys.CatalogueGroup, "catalogue", new Incarnation(history, CatalogueKeys.CatalogueIncarnation));
+        GroupSpec spec = new(CatalogueKeys.CatalogueGroupId, "catalogue", new Incarnation(historyId, CatalogueKeys.CatalogueIncarnation));
         return spec with
         {
-            FlushesAtOnce = true,
+            FlushesEagerly = true,
             // Keep old changelog entries. A failed site can return weeks later, and its changelog might be the only record that some access
             // rights were revoked.
-            KeepsOldChanges = true,
+            IgnoresChangelogAge = true,
             IgnoresFullDisk = true,
-            WorstDiskLevel = static (command, _) => AddsTable(command) ? DiskLevel.Normal : DiskLevel.Full,
+            GetWorstAllowedDiskLevel = static (command, _) => AddsTable(command) ? DiskLevel.Normal : DiskLevel.Full,
         };
     }
 
@@ -74,19 +73,20 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <param name="epoch">The number of the current epoch.</param>
     public async ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
     {
-        (byte[] key, byte[] deleted) = (CatalogueKeys.Table(name), CatalogueKeys.Deleted(name));
+        (byte[] key, byte[] deletedKey) = (CatalogueKeys.TableKey(name), CatalogueKeys.DeletedTableKey(name));
         while (true)
         {
-            long seen = Written(deleted);
-            long first = FormerRevision(name) is { } former ? BreakAbove(former) : 0;
-            byte[] record = CatalogueRecords.Encode(
-                new TableRecord(CatalogueRecords.CurrentFormat, name, time.GetUtcNow(), Epoch: epoch, First: first));
+            long deletionRevision = GetModRevision(deletedKey);
+            long firstRevision = FindDeletedTableRevision(name) is { } former ? NextBreakRevision(former) : 0;
+            byte[] record = CatalogueRecordCodec.Encode(
+                new TableRecord(CatalogueRecordCodec.CurrentFormat, name, time.GetUtcNow(), Epoch: epoch, First: firstRevision));
             ProposalOutcome outcome = await Group.ProposeAsync(
-                new TxnCommand([Absent(key), Same(deleted, seen)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
+                new TxnCommand(
+                    [Absent(key), ModRevisionEquals(deletedKey, deletionRevision)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
                 cancellationToken);
             // Retry a failed transaction only if a table of this name was deleted in the meantime. The new table's first revision must then
             // be recomputed, to stay above the deleted table's revisions.
-            if (outcome.Result is not TxnResult { Succeeded: false } || Written(deleted) == seen)
+            if (outcome.Result is not TxnResult { Succeeded: false } || GetModRevision(deletedKey) == deletionRevision)
                 return outcome;
         }
     }
@@ -94,69 +94,72 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>
     /// Creates an empty table that will replicate a shard from a leader site running Go Regatta (jamf/regatta). Replaces any existing table
     /// with the same name. <see cref="ReplicatedResult.IsApplied"/> is false if the catalogue has changed since revision
-    /// <paramref name="seen"/>.
+    /// <paramref name="expectedRevision"/>.
     /// </summary>
-    public ValueTask<ProposalOutcome> FollowShardAsync(long seen, string name, long shard, CancellationToken cancellationToken)
+    public ValueTask<ProposalOutcome> CreateForGoShardAsync(
+        long expectedRevision, string name, long shard, CancellationToken cancellationToken)
     {
-        long number = CatalogueKeys.NumberOf(epoch: 0, seen + 1);
-        byte[] record = CatalogueRecords.Encode(
-            new TableRecord(CatalogueRecords.CurrentFormat, name, time.GetUtcNow(), number, GoShard: shard));
-        TxnOp.Put put = new(CatalogueKeys.Table(name), record, WantPrevious: false);
-        TxnCommand change = new([], Find(name) is { } old ? [put, Tombstone(old, CatalogueKeys.GroupOf(number))] : [put], []);
-        return Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [change]), cancellationToken);
+        long number = CatalogueKeys.IncarnationNumber(epoch: 0, expectedRevision + 1);
+        byte[] record = CatalogueRecordCodec.Encode(
+            new TableRecord(CatalogueRecordCodec.CurrentFormat, name, time.GetUtcNow(), number, GoShard: shard));
+        TxnOp.Put put = new(CatalogueKeys.TableKey(name), record, WantPrevious: false);
+        TxnCommand change = new([], Find(name) is { } old ? [put, PutTombstone(old, CatalogueKeys.ToGroupId(number))] : [put], []);
+        return Group.ProposeAsync(new ReplicatedBatch(Incarnation, expectedRevision, [change]), cancellationToken);
     }
 
     /// <summary>
     /// Removes a table from the catalogue without deleting its data, like <see cref="CreateForgetCommand"/>. If the catalogue has changed
-    /// since revision <c>seen</c>, nothing is removed and the result's <c>IsApplied</c> is false.
+    /// since revision <c>expectedRevision</c>, nothing is removed and the result's <c>IsApplied</c> is false.
     /// </summary>
-    public ValueTask<ProposalOutcome> ForgetShardAsync(long seen, CatalogueTable table, CancellationToken cancellationToken) =>
-        Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [CreateForgetCommand(table, revision: 0)]), cancellationToken);
+    public ValueTask<ProposalOutcome> ForgetShardAsync(long expectedRevision, CatalogueTable table, CancellationToken cancellationToken) =>
+        Group.ProposeAsync(
+            new ReplicatedBatch(Incarnation, expectedRevision, [CreateForgetCommand(table, revision: 0)]), cancellationToken);
 
     /// <summary>
     /// Returns the highest revision that a deleted table with this name is known to have reached. Returns null only if no such table can
     /// have existed.
     /// </summary>
-    public long? FormerRevision(string name)
+    public long? FindDeletedTableRevision(string name)
     {
-        if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
-            return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
+        if (Group.Reader.Get(CatalogueKeys.DeletedTableKey(name), withValue: true) is { Found: true } deleted)
+            return CatalogueRecordCodec.DecodeDeleted(deleted.Value.Span).Revision;
         // No deletion is recorded. But if writes were ever lost, as in a forced promotion, a table with this name might have been lost with
         // them. Its revision is unknown, so return 0.
         return RecoveryRevision > 0 ? 0 : null;
     }
 
-    /// <summary>Whether a table of that name was ever deleted.</summary>
-    public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
+    public bool WasDeleted(string name) => GetModRevision(CatalogueKeys.DeletedTableKey(name)) > 0;
 
     /// <summary>
     /// Whether a table with this name was deleted, but the client has seen a revision far above that table's last one. Such a jump means
     /// that the table has since been recreated, or that a disaster recovery has undone the deletion.
     /// </summary>
-    public bool IsAfterDeletion(string name, long seen) => HasDeleted(name) && HistoryBreak.IsBetween(FormerRevision(name) ?? 0, seen);
+    public bool IsAfterDeletion(string name, long seenRevision) =>
+        WasDeleted(name) && HistoryBreak.HasBreakBetween(FindDeletedTableRevision(name) ?? 0, seenRevision);
 
     /// <summary>
-    /// Chooses the revision that a history break jumps to. It is derived from the current time, and is greater than <c>known</c>.
+    /// Chooses the revision that a history break jumps to. It is derived from the current time, and is greater than <c>highestRevision</c>.
     /// </summary>
-    public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
+    public long NextBreakRevision(long highestRevision) =>
+        HistoryBreak.ChooseRevision(highestRevision, time.GetUtcNow(), TotalRevisionBump);
 
     /// <summary>
     /// The sum of the <c>--bump-revision</c> values of all forced promotions so far. To choose the revision to jump to, a history break
     /// converts the current time to a revision and adds this offset.
     /// </summary>
-    public long ClockOffset => Recovery.ClockOffset;
+    public long TotalRevisionBump => Recovery.ClockOffset;
 
     /// <summary>The extra amount by which the latest forced promotion advances revisions, as set with <c>--bump-revision</c>.</summary>
-    public long Bump => Recovery.Bump;
+    public long LastRevisionBump => Recovery.Bump;
 
     /// <summary>The revision at which <see cref="Recovery"/> was written, or 0 if there has been no recovery.</summary>
     public long RecoveryRevision =>
-        Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
+        Group.Reader.Get(CatalogueKeys.RecoveryKey.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
     /// <summary>The record of the latest recovery, or an empty one.</summary>
-    public RecoveryRecord Recovery => Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: true) is { Found: true } read
-        ? CatalogueRecords.DecodeRecovery(read.Value.Span)
-        : new RecoveryRecord(CatalogueRecords.CurrentFormat, ClockOffset: 0, Bump: 0);
+    public RecoveryRecord Recovery => Group.Reader.Get(CatalogueKeys.RecoveryKey.Span, withValue: true) is { Found: true } read
+        ? CatalogueRecordCodec.DecodeRecovery(read.Value.Span)
+        : new RecoveryRecord(CatalogueRecordCodec.CurrentFormat, ClockOffset: 0, Bump: 0);
 
     /// <summary>
     /// Returns the revision that the latest recovery requires a table's history break to reach, or 0. Null if no recovery is newer than
@@ -164,11 +167,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// </summary>
     public long? FindBreakFloor(Incarnation table)
     {
-        CataloguePlace version = Place;
-        ParsedFloors parsed = _floors is { } cached && cached.Version == version
+        CatalogueVersion version = Version;
+        CachedBreakFloors parsed = _breakFloorCache is { } cached && cached.Version == version
             ? cached
-            : _floors = new ParsedFloors(version, Recovery.Floors, RecoveryRevision);
-        return CatalogueKeys.RevisionOf(table.Number) < parsed.RecoveryRevision
+            : _breakFloorCache = new CachedBreakFloors(version, Recovery.Floors, RecoveryRevision);
+        return CatalogueKeys.CreateRevisionOf(table.Number) < parsed.RecoveryRevision
             ? parsed.Floors?.Tables.GetValueOrDefault(table.Number, parsed.Floors.Default) ?? 0
             : null;
     }
@@ -179,7 +182,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// </summary>
     /// <param name="revision">The table's latest revision known to this node.</param>
     public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
-        Group.ProposeAsync(Removal(table, revision, [Tombstone(table)]), cancellationToken);
+        Group.ProposeAsync(CreateRemovalTxn(table, revision, [PutTombstone(table)]), cancellationToken);
 
     /// <summary>Removes a table from the catalogue but keeps its data: every site moves its copy to the quarantine directory.</summary>
     /// <remarks>
@@ -192,13 +195,13 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         List<long> lineage = [table.GroupId];
         // Collect the table that this one replaced, then its predecessor, and so on. One pass in descending order finds them all, because a
         // table always has a higher group id than its predecessor.
-        foreach (long groupId in Read().Dropped.OrderDescending())
+        foreach (long groupId in Read().DeletedGroupIds.OrderDescending())
         {
             if (FindTombstone(groupId)?.ReplacedBy == lineage[^1])
                 lineage.Add(groupId);
         }
 
-        return Removal(table, revision, lineage.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))));
+        return CreateRemovalTxn(table, revision, lineage.Skip(1).Select(static id => Delete(CatalogueKeys.TombstoneKey(id))));
     }
 
     /// <summary>
@@ -206,11 +209,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// of this write. <see cref="TxnResult.Succeeded"/> is false if a table with this name is already being restored.
     /// </summary>
     public ValueTask<ProposalOutcome> BeginRestoreAsync(
-        string name, long nodeId, long epoch, long first, TableImport? import, CancellationToken cancellationToken)
+        string name, long nodeId, long epoch, long firstRevision, TableImport? import, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.Restore(name);
-        byte[] record = CatalogueRecords.Encode(
-            new RestoreRecord(CatalogueRecords.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, first, import));
+        byte[] key = CatalogueKeys.RestoreKey(name);
+        byte[] record = CatalogueRecordCodec.Encode(
+            new RestoreRecord(CatalogueRecordCodec.CurrentFormat, name, nodeId, time.GetUtcNow(), epoch, firstRevision, import));
         return Group.ProposeAsync(new TxnCommand([Absent(key)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
     }
 
@@ -219,18 +222,22 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// aborted, or if the name no longer belongs to <paramref name="replaced"/>.
     /// </summary>
     /// <param name="replaced">The existing table of that name, which will be deleted, or null if there is none.</param>
-    public ValueTask<ProposalOutcome> EndRestoreAsync(
-        CatalogueRestore restore, CatalogueTable? replaced, CancellationToken cancellationToken)
+    public ValueTask<ProposalOutcome> CompleteRestoreAsync(
+        PendingRestore restore, CatalogueTable? replaced, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.Table(restore.Name);
-        byte[] from = CatalogueKeys.Restore(restore.Name);
-        byte[] record = CatalogueRecords.Encode(new TableRecord(
-            CatalogueRecords.CurrentFormat, restore.Name, time.GetUtcNow(), restore.Number, First: restore.First, Import: restore.Import));
-        ImmutableArray<TxnOp> changes = [Delete(from), new TxnOp.Put(key, record, WantPrevious: false)];
+        byte[] key = CatalogueKeys.TableKey(restore.Name);
+        byte[] restoreKey = CatalogueKeys.RestoreKey(restore.Name);
+        byte[] record = CatalogueRecordCodec.Encode(new TableRecord(
+            CatalogueRecordCodec.CurrentFormat, restore.Name, time.GetUtcNow(), restore.IncarnationNumber, First: restore.FirstRevision,
+            Import: restore.Import));
+        ImmutableArray<TxnOp> changes = [Delete(restoreKey), new TxnOp.Put(key, record, WantPrevious: false)];
         return Group.ProposeAsync(
             new TxnCommand(
-                [Same(from, restore.Revision), replaced is null ? Absent(key) : Same(key, replaced.Written)],
-                replaced is null ? changes : [.. changes, Tombstone(replaced, restore.Table.GroupId)],
+                [
+                    ModRevisionEquals(restoreKey, restore.Revision),
+                    replaced is null ? Absent(key) : ModRevisionEquals(key, replaced.ModRevision),
+                ],
+                replaced is null ? changes : [.. changes, PutTombstone(replaced, restore.Table.GroupId)],
                 []),
             cancellationToken);
     }
@@ -242,20 +249,21 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <param name="revision">The last imported revision.</param>
     public ValueTask<ProposalOutcome> FinishImportAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.Table(table.Name);
-        byte[] record = CatalogueRecords.Encode(new TableRecord(
-            CatalogueRecords.CurrentFormat, table.Name, table.Created, table.Number, First: table.First,
+        byte[] key = CatalogueKeys.TableKey(table.Name);
+        byte[] record = CatalogueRecordCodec.Encode(new TableRecord(
+            CatalogueRecordCodec.CurrentFormat, table.Name, table.CreatedAt, table.IncarnationNumber, First: table.FirstRevision,
             Import: table.Import! with { Finished = revision }));
         return Group.ProposeAsync(
-            new TxnCommand([Same(key, table.Written)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
+            new TxnCommand([ModRevisionEquals(key, table.ModRevision)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
+            cancellationToken);
     }
 
     /// <summary>Aborts a restore and deletes the data restored so far. Has no effect if the restore has already completed.</summary>
-    public ValueTask<ProposalOutcome> GiveUpRestoreAsync(CatalogueRestore restore, CancellationToken cancellationToken)
+    public ValueTask<ProposalOutcome> AbortRestoreAsync(PendingRestore restore, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.Restore(restore.Name);
+        byte[] key = CatalogueKeys.RestoreKey(restore.Name);
         return Group.ProposeAsync(
-            new TxnCommand([Same(key, restore.Revision)], [Tombstone(restore.Table), Delete(key)], []),
+            new TxnCommand([ModRevisionEquals(key, restore.Revision)], [PutTombstone(restore.Table), Delete(key)], []),
             cancellationToken);
     }
 
@@ -264,15 +272,14 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// </summary>
     public CatalogueTable? Find(string name)
     {
-        PointRead read = Group.Reader.Get(CatalogueKeys.Table(name), withValue: true);
-        return read.Found ? CatalogueTable.Of(name, read.Header, read.Value.Span) : null;
+        PointReadResult read = Group.Reader.Get(CatalogueKeys.TableKey(name), withValue: true);
+        return read.Found ? CatalogueTable.Decode(name, read.Header, read.Value.Span) : null;
     }
 
-    /// <summary>Returns the tombstone of a deleted table's Raft group, or null if this node's catalogue has none.</summary>
     public TombstoneRecord? FindTombstone(long groupId)
     {
-        PointRead read = Group.Reader.Get(CatalogueKeys.Tombstone(groupId), withValue: true);
-        return read.Found ? CatalogueRecords.DecodeTombstone(read.Value.Span) : null;
+        PointReadResult read = Group.Reader.Get(CatalogueKeys.TombstoneKey(groupId), withValue: true);
+        return read.Found ? CatalogueRecordCodec.DecodeTombstone(read.Value.Span) : null;
     }
 
     /// <summary>Reads the list of all tables. This is a local read, so run a read barrier first.</summary>
@@ -289,7 +296,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             {
                 return read(view);
             }
-            catch (TableClosedException) when (view.Ending.IsCancellationRequested)
+            catch (TableClosedException) when (view.Closing.IsCancellationRequested)
             {
                 // A snapshot replaced the catalogue and closed this view. Retry at once, because the new state is already installed.
             }
@@ -297,141 +304,140 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Completes when the catalogue differs from the version <c>seen</c>, because of new writes or because its state was replaced.
+    /// Completes when the catalogue differs from the version <c>version</c>, because of new writes or because its state was replaced.
     /// </summary>
     /// <returns>True if the catalogue only advanced. False if its revision went back or its epoch changed.</returns>
-    public async Task<bool> WaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
+    public async Task<bool> WaitForChangeAsync(CatalogueVersion version, CancellationToken cancellationToken)
     {
         // Start the wait once, outside the loop. Cancelling and restarting it in each iteration would throw exceptions, which is slow.
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        Task advanced = Group.WaitForRevisionAsync(seen.Revision + 1, ending.Token).AsTask();
-        while (await Task.WhenAny(advanced, Task.Delay(time.Align(LookAgain), time, CancellationToken.None)) != advanced)
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task advanced = Group.WaitForRevisionAsync(version.Revision + 1, cancellation.Token).AsTask();
+        while (await Task.WhenAny(advanced, Task.Delay(time.Align(PollInterval), time, CancellationToken.None)) != advanced)
         {
-            if (Group.Reader.Revision < seen.Revision || Epoch != seen.Epoch)
+            if (Group.Reader.Revision < version.Revision || Epoch != version.Epoch)
             {
-                await ending.CancelAsync();
+                await cancellation.CancelAsync();
                 return false;
             }
         }
 
         await advanced;
-        return Epoch == seen.Epoch;
+        return Epoch == version.Epoch;
     }
 
     /// <summary>Like <see cref="WaitForChangeAsync"/>, but keeps waiting if the catalogue's Raft group stops.</summary>
     /// <returns>False if the wait was cancelled.</returns>
-    public async Task<bool> TryWaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
+    public async Task<bool> TryWaitForChangeAsync(CatalogueVersion version, CancellationToken cancellationToken)
     {
-        while (Place == seen && !cancellationToken.IsCancellationRequested)
+        while (Version == version && !cancellationToken.IsCancellationRequested)
         {
-            await ((Task)WaitForChangeAsync(seen, cancellationToken)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (Place == seen)
-                await Task.Delay(LookAgain, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ((Task)WaitForChangeAsync(version, cancellationToken)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (Version == version)
+                await Task.Delay(PollInterval, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
-        return Place != seen;
+        return Version != version;
     }
 
     /// <summary>Records the address at which other sites reach a node. Writes nothing if the stored record is up to date.</summary>
-    public async Task RegisterAsync(SiteNodeRecord node, CancellationToken cancellationToken)
+    public async Task RegisterNodeAsync(SiteNodeRecord node, CancellationToken cancellationToken)
     {
-        byte[] key = CatalogueKeys.SiteNode(node.Site, node.NodeId);
-        byte[] record = CatalogueRecords.Encode(node);
+        byte[] key = CatalogueKeys.SiteNodeKey(node.Site, node.NodeId);
+        byte[] record = CatalogueRecordCodec.Encode(node);
         // Keep an equal record of 1.0.0-rc.1. Otherwise old and new nodes would overwrite each other's at every gossip call.
-        if (Group.Reader.Get(key, withValue: true) is not { Found: true, Value.Span: var known }
-            || !(known.SequenceEqual(record) || known.SequenceEqual(CatalogueRecords.Encode(node with { IsChecked = false }))))
+        if (Group.Reader.Get(key, withValue: true) is not { Found: true, Value.Span: var stored }
+            || !(stored.SequenceEqual(record) || stored.SequenceEqual(CatalogueRecordCodec.Encode(node with { IsChecked = false }))))
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
     /// <summary>
     /// Returns the nodes of all sites, except nodes that have not registered a replication address. Reads the local copy of the catalogue.
     /// </summary>
-    public ImmutableArray<SiteNodeRecord> SiteNodes() => Parsed().Addressed;
+    public ImmutableArray<SiteNodeRecord> SiteNodes() => GetParsedSiteNodes().WithAddress;
 
     /// <summary>
     /// Returns the registered nodes of all sites, even those without an address. Returns the same array until the catalogue changes.
     /// </summary>
-    public ImmutableArray<SiteNodeRecord> AllSiteNodes() => Parsed().All;
+    public ImmutableArray<SiteNodeRecord> AllSiteNodes() => GetParsedSiteNodes().All;
 
-    /// <summary>A site's name, or its id if the catalogue does not list it.</summary>
-    public string NameOf(Guid site) => AllSiteNodes().FirstOrDefault(node => node.Site == site)?.Name ?? site.ToString("N");
+    public string GetSiteName(Guid site) => AllSiteNodes().FirstOrDefault(node => node.Site == site)?.Name ?? site.ToString("N");
 
-    /// <summary>Reads the registered nodes that have a replication address from the given view of the catalogue.</summary>
     public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);
 
     private static bool AddsTable(TableCommand command) =>
         command is TxnCommand { Success: [TxnOp.Put { Key: var key }] }
-        && (key.Span.StartsWith(CatalogueKeys.Tables.Span) || key.Span.StartsWith(CatalogueKeys.Restores.Span));
+        && (key.Span.StartsWith(CatalogueKeys.TablePrefix.Span) || key.Span.StartsWith(CatalogueKeys.RestorePrefix.Span));
 
     private static bool LacksAddress(SiteNodeRecord node) => node.Address.Length == 0;
 
     private static ImmutableArray<SiteNodeRecord> AllSiteNodes(ITableView view)
     {
-        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.Sites, CatalogueKeys.SitesEnd));
+        using ITableCursor cursor = view.Scan(KeyRange.Interval(CatalogueKeys.SitePrefix, CatalogueKeys.SiteRangeEnd));
         ImmutableArray<SiteNodeRecord>.Builder nodes = ImmutableArray.CreateBuilder<SiteNodeRecord>();
         while (cursor.MoveNext())
         {
-            if (CatalogueRecords.TryDecodeSiteNode(cursor.Value) is { } node
-                && (LacksAddress(node) || SiteAddress.TryRead(node.Address, out _)))
+            if (CatalogueRecordCodec.TryDecodeSiteNode(cursor.Value) is { } node
+                && (LacksAddress(node) || SiteAddress.TryParse(node.Address, out _)))
                 nodes.Add(node);
         }
 
         return nodes.DrainToImmutable();
     }
 
-    private ParsedSiteNodes Parsed()
+    private CachedSiteNodes GetParsedSiteNodes()
     {
         // Read the cache key before the node list, so that a concurrent change causes at worst an extra reload. The key includes the hash
         // of the catalogue's history, because installing a snapshot can change the content without changing the revision.
         (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
-            ? (revision, Group.Reader.ReadChain(revision).Chain)
+            ? (revision, Group.Reader.ReadChainHash(revision).Chain)
             : default;
-        return _siteNodes is { } cached && cached.State == state ? cached : _siteNodes = new ParsedSiteNodes(state, Read(AllSiteNodes));
+        return _siteNodeCache is { } cached && cached.State == state
+            ? cached
+            : _siteNodeCache = new CachedSiteNodes(state, Read(AllSiteNodes));
     }
 
     /// <summary>
     /// Builds the transaction that removes a table from the catalogue. It also saves the table's last revision, so that a new table with
     /// the same name can start at a higher one.
     /// </summary>
-    private static TxnCommand Removal(CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones)
+    private static TxnCommand CreateRemovalTxn(CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones)
     {
-        byte[] key = CatalogueKeys.Table(table.Name);
-        byte[] last = CatalogueRecords.Encode(new DeletedRecord(CatalogueRecords.CurrentFormat, Math.Max(revision, table.First)));
+        byte[] key = CatalogueKeys.TableKey(table.Name);
+        byte[] deletedRecord =
+            CatalogueRecordCodec.Encode(new DeletedRecord(CatalogueRecordCodec.CurrentFormat, Math.Max(revision, table.FirstRevision)));
         ImmutableArray<TxnOp> changes =
-            [.. tombstones, new TxnOp.Put(CatalogueKeys.Deleted(table.Name), last, WantPrevious: false), Delete(key)];
-        return new TxnCommand([Same(key, table.Written)], changes, []);
+            [.. tombstones, new TxnOp.Put(CatalogueKeys.DeletedTableKey(table.Name), deletedRecord, WantPrevious: false), Delete(key)];
+        return new TxnCommand([ModRevisionEquals(key, table.ModRevision)], changes, []);
     }
 
-    /// <summary>Returns a key's mod revision, or 0 if the key does not exist.</summary>
-    private long Written(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;
+    private long GetModRevision(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;
 
-    private static Compare Absent(byte[] key) => Same(key, 0);
+    private static Compare Absent(byte[] key) => ModRevisionEquals(key, 0);
 
     /// <summary>
-    /// Builds the condition that the key's mod revision equals <c>written</c>. Pass 0 to require that the key does not exist.
+    /// Builds the condition that the key's mod revision equals <c>modRevision</c>. Pass 0 to require that the key does not exist.
     /// </summary>
-    public static Compare Same(byte[] key, long written) =>
-        new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, written);
+    public static Compare ModRevisionEquals(byte[] key, long modRevision) =>
+        new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, modRevision);
 
     public static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);
 
-    private TxnOp.Put Tombstone(CatalogueTable table, long replacedBy = 0) => new(
-        CatalogueKeys.Tombstone(table.GroupId),
-        CatalogueRecords.Encode(
-            new TombstoneRecord(CatalogueRecords.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.First)),
+    private TxnOp.Put PutTombstone(CatalogueTable table, long replacedBy = 0) => new(
+        CatalogueKeys.TombstoneKey(table.GroupId),
+        CatalogueRecordCodec.Encode(
+            new TombstoneRecord(
+                CatalogueRecordCodec.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.FirstRevision)),
         WantPrevious: false);
 
-    /// <summary>The cached floors of the latest recovery, and the catalogue version that they were read from.</summary>
-    private sealed record ParsedFloors(CataloguePlace Version, BreakFloors? Floors, long RecoveryRevision);
+    private sealed record CachedBreakFloors(CatalogueVersion Version, BreakFloors? Floors, long RecoveryRevision);
 
-    /// <summary>The cached list of all sites' nodes, and the catalogue version that it was read from.</summary>
-    private sealed record ParsedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> All)
+    private sealed record CachedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> All)
     {
-        public ImmutableArray<SiteNodeRecord> Addressed { get; } = All.RemoveAll(LacksAddress);
+        public ImmutableArray<SiteNodeRecord> WithAddress { get; } = All.RemoveAll(LacksAddress);
     }
 }
 
 /// <summary>Identifies a version of the catalogue. A reader remembers it in order to detect or wait for the next change.</summary>
 /// <remarks>When creating one, read the epoch before the revision, so that a change between the two reads is not missed.</remarks>
 /// <param name="Epoch">The catalogue's epoch.</param>
-internal readonly record struct CataloguePlace(SiteEpoch Epoch, long Revision);
+internal readonly record struct CatalogueVersion(SiteEpoch Epoch, long Revision);

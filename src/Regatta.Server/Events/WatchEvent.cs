@@ -3,23 +3,23 @@ using Regatta.Core;
 namespace Regatta.Server.Events;
 
 /// <summary>A put or delete of one key, as a watch reports it.</summary>
-/// <param name="In">The revision in which the change was made.</param>
-/// <param name="Position">The zero-based index of the change within the revision. A range delete counts as one change.</param>
+/// <param name="RevisionInfo">The revision in which the change was made.</param>
+/// <param name="IndexInRevision">The zero-based index of the change within the revision. A range delete counts as one change.</param>
 /// <param name="Value">Empty for a key that was deleted.</param>
 /// <param name="CreateRevision">The key's create revision after the change, or 0 for a delete.</param>
 /// <param name="Version">The key's version after the change, or 0 for a delete.</param>
-/// <param name="Replaced">The key's mod revision before the change, or 0 if the key did not exist.</param>
+/// <param name="PreviousModRevision">The key's mod revision before the change, or 0 if the key did not exist.</param>
 internal readonly record struct WatchEvent(
-    WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version,
-    long Replaced)
+    WatchedRevision RevisionInfo, int IndexInRevision, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision,
+    long Version, long PreviousModRevision)
 {
     // The approximate memory that an event uses in addition to its key and value, in bytes.
-    private const int Overhead = 80;
+    private const int OverheadBytes = 80;
 
     /// <summary>The id of the key's lease after the change, or 0 if it has none.</summary>
     public long Lease { get; init; }
 
-    public long Revision => In.Number;
+    public long Revision => RevisionInfo.Number;
 
     public bool IsDelete => Version == 0;
 
@@ -33,5 +33,5 @@ internal readonly record struct WatchEvent(
     public KeyRecord? Previous { get; init; }
 
     /// <summary>The approximate memory use of this event in bytes, excluding the previous value.</summary>
-    internal int Bytes => Key.Length + Value.Length + Overhead;
+    internal int MemoryBytes => Key.Length + Value.Length + OverheadBytes;
 }

@@ -11,8 +11,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     /// <summary>Refuses a write to a read-only table. Costs only two volatile reads if the table is writable.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
     public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
-        table.IsReadOnly ? ConfirmAsync(table, deadline)
-        : table.Group.Reader.Staging.IsStaged ? ConfirmStagedAsync(table, deadline)
+        table.IsReadOnly ? ThrowIfImportingAsync(table, deadline)
+        : table.Group.Reader.Staging.IsStaged ? ThrowIfStagedAsync(table, deadline)
         : ValueTask.CompletedTask;
 
     /// <summary>
@@ -24,9 +24,9 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     {
         try
         {
-            string name = StagedName.TableOf(draft.Name);
+            string name = StagedTableNames.TableOf(draft.Name);
             bool isKept = served.Snapshot.Find(name) is { } table
-                ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && !alias.IsEnding(table)
+                ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && !alias.IsRemovingStaging(table)
                 : catalogue.Find(name) is null;
             // A successful read barrier proves that the draft still exists. Run it last, in case the draft was deleted during the check
             // above.
@@ -39,21 +39,24 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
 
         throw new ServerException(ErrorKind.Unknown,
-            $"the draft '{draft.Name}' is being deleted by `regatta release remove`, which may discard this write; {Failures.FateUnknown}");
+            $"the draft '{draft.Name}' is being deleted by `regatta release remove`, which may discard this write; "
+                + $"{RaftErrors.UnknownOutcomeMessage}");
     }
 
     /// <summary>
     /// Checks whether it is safe to acknowledge a write to a table that is marked for removal. The risk is that an import found the table
     /// empty just before the write, and is about to replace it. The write would then be lost.
     /// </summary>
-    /// <remarks>Reading the local catalogue is enough, because <see cref="ListedGroup"/> has already run a read barrier on it.</remarks>
+    /// <remarks>
+    /// Reading the local catalogue is enough, because <see cref="DeletionAwareGroup"/> has already run a read barrier on it.
+    /// </remarks>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public void ConfirmNoImport(ServedTable table)
     {
         try
         {
             CatalogueState state = catalogue.Read();
-            if (state.Tables.Any(listed => listed.GroupId == table.Group.GroupId && !state.IsReadOnly(listed)))
+            if (state.Tables.Any(entry => entry.GroupId == table.Group.GroupId && !state.IsReadOnly(entry)))
                 return;
         }
         catch (TableClosedException)
@@ -63,18 +66,18 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
 
         throw new ServerException(ErrorKind.Unknown,
             $"table '{table.Name}' is being deleted, or is being replaced by an import, so this write may be discarded; "
-                + $"{Failures.FateUnknown}");
+                + $"{RaftErrors.UnknownOutcomeMessage}");
     }
 
-    private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)
+    private static async ValueTask ThrowIfStagedAsync(ServedTable table, CallDeadline deadline)
     {
         await table.Group.BarrierBeforeWriteAsync(deadline);
-        if (table.Group.Reader.Staging.IsStaged && StagedName.TableOf(table.Name) is var name)
+        if (table.Group.Reader.Staging.IsStaged && StagedTableNames.TableOf(table.Name) is var name)
         {
             throw new ServerException(
                 ErrorKind.TableStaged,
                 $"table '{name}' uses staged releases and cannot be changed directly; "
-                + $"write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`");
+                + $"write to '{StagedTableNames.DraftOf(name)}', then run `regatta release start {name}`");
         }
     }
 
@@ -82,7 +85,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     /// Throws if the table is still being imported. Brings this node's catalogue up to date first, so that a write is not refused right
     /// after the import was finished through another node.
     /// </summary>
-    private async ValueTask ConfirmAsync(ServedTable table, CallDeadline deadline)
+    private async ValueTask ThrowIfImportingAsync(ServedTable table, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         await reconciler.WaitAsync(catalogue.Group.Reader.Revision, deadline.Token)

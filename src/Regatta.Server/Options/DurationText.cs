@@ -6,15 +6,15 @@ namespace Regatta.Server.Options;
 /// <summary>Parses and formats durations in Go's notation (100ms, 5s, 1m30s, 12h), extended by the unit d for days.</summary>
 internal static class DurationText
 {
-    private static readonly (string Suffix, long Ticks)[] Units =
+    private static readonly (string Suffix, long Ticks)[] UnitSuffixes =
     [
         ("d", TimeSpan.TicksPerDay), ("h", TimeSpan.TicksPerHour), ("ms", TimeSpan.TicksPerMillisecond), ("m", TimeSpan.TicksPerMinute),
         ("s", TimeSpan.TicksPerSecond),
     ];
 
-    public static bool TryParse(string text, out TimeSpan value, out string? problem)
+    public static bool TryParse(string text, out TimeSpan value, out string? error)
     {
-        problem = "must be a duration, such as 100ms, 5s, 1m30s or 7d";
+        error = "must be a duration, such as 100ms, 5s, 1m30s or 7d";
         value = default;
         ReadOnlySpan<char> rest = text.AsSpan().Trim();
         if (rest.IsEmpty)
@@ -22,12 +22,12 @@ internal static class DurationText
         long total = 0;
         while (!rest.IsEmpty)
         {
-            if (!TryTake(ref rest, out long ticks) || ticks > long.MaxValue - total)
+            if (!TryReadComponent(ref rest, out long ticks) || ticks > long.MaxValue - total)
                 return false;
             total += ticks;
         }
         value = TimeSpan.FromTicks(total);
-        problem = null;
+        error = null;
         return true;
     }
 
@@ -36,7 +36,7 @@ internal static class DurationText
     {
         StringBuilder text = new();
         long rest = value.Ticks;
-        foreach ((string suffix, long ticks) in Units.OrderByDescending(unit => unit.Ticks))
+        foreach ((string suffix, long ticks) in UnitSuffixes.OrderByDescending(unit => unit.Ticks))
         {
             if (rest / ticks > 0)
                 text.Append(CultureInfo.InvariantCulture, $"{rest / ticks}{suffix}");
@@ -45,13 +45,13 @@ internal static class DurationText
         return text.Length > 0 ? text.ToString() : "0s";
     }
 
-    private static bool TryTake(ref ReadOnlySpan<char> rest, out long ticks)
+    private static bool TryReadComponent(ref ReadOnlySpan<char> rest, out long ticks)
     {
         ticks = 0;
         int digits = rest.IndexOfAnyExceptInRange('0', '9');
         if (digits <= 0 || !long.TryParse(rest[..digits], NumberStyles.None, CultureInfo.InvariantCulture, out long count))
             return false;
-        foreach ((string suffix, long unit) in Units)
+        foreach ((string suffix, long unit) in UnitSuffixes)
         {
             if (!rest[digits..].StartsWith(suffix, StringComparison.Ordinal))
                 continue;

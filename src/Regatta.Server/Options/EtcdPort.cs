@@ -11,24 +11,24 @@ public sealed record EtcdPort(int Number, string Table)
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{Number}={Table}");
 
     /// <summary>Parses a list such as <c>2379=default,2380=locks</c>.</summary>
-    internal static bool TryParseAll(string text, out ImmutableArray<EtcdPort> value, out string? problem)
+    internal static bool TryParseAll(string text, out ImmutableArray<EtcdPort> value, out string? error)
     {
         ImmutableArray<EtcdPort>.Builder ports = ImmutableArray.CreateBuilder<EtcdPort>();
-        problem = null;
+        error = null;
         foreach (string part in text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
         {
             string[] sides = part.Split('=', 2);
             if (sides.Length < 2 || !ushort.TryParse(sides[0], NumberStyles.None, CultureInfo.InvariantCulture, out ushort number))
-                problem = "must be a list of PORT=TABLE separated by commas, such as 2379=default";
-            else if (StagedName.Problem(sides[1]) is { } wrong)
-                problem = $"names a table that cannot exist ({wrong})";
+                error = "must be a list of PORT=TABLE separated by commas, such as 2379=default";
+            else if (StagedTableNames.Validate(sides[1]) is { } nameError)
+                error = $"names a table that cannot exist ({nameError})";
             else if (number > 0 && ports.Any(port => port.Number == number))
-                problem = $"names the port {number} twice";
+                error = $"names the port {number} twice";
             else
                 ports.Add(new EtcdPort(number, sides[1]));
         }
 
         value = ports.ToImmutable();
-        return problem is null;
+        return error is null;
     }
 }

@@ -15,8 +15,7 @@ internal static class HostPort
     public static bool IsListenable(string text) =>
         TrySplit(text, out string? host, out _) && (host == "localhost" || IPAddress.TryParse(host, out _));
 
-    /// <summary>Whether this is the wildcard address (0.0.0.0 or ::), which a node can listen on but others cannot connect to.</summary>
-    public static bool IsAny(IPAddress address) => address.Equals(IPAddress.Any) || address.Equals(IPAddress.IPv6Any);
+    public static bool IsWildcard(IPAddress address) => address.Equals(IPAddress.Any) || address.Equals(IPAddress.IPv6Any);
 
     /// <summary>Whether the host is localhost or a loopback IP address. Does not resolve other names.</summary>
     public static bool IsLoopback(string host) =>
@@ -27,7 +26,7 @@ internal static class HostPort
     public static bool TrySplit(string text, [NotNullWhen(true)] out string? host, out int port)
     {
         int colon = text.LastIndexOf(':');
-        host = colon > 0 ? Unbracketed(text[..colon]) : null;
+        host = colon > 0 ? StripBrackets(text[..colon]) : null;
         port = 0;
         return host is not null
             && Uri.CheckHostName(host) != UriHostNameType.Unknown
@@ -36,7 +35,7 @@ internal static class HostPort
     }
 
     // Strips the brackets from an IPv6 address. Rejects one without brackets, because its last group could be mistaken for the port.
-    private static string? Unbracketed(string host) => host switch
+    private static string? StripBrackets(string host) => host switch
     {
         ['[', .. string inner, ']'] => inner.Contains(':', StringComparison.Ordinal) ? inner : null,
         _ => host.Contains(':', StringComparison.Ordinal) ? null : host,

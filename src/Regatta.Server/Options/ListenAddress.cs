@@ -11,10 +11,9 @@ namespace Regatta.Server.Options;
 /// <param name="Port">0 to 65535.</param>
 public sealed record ListenAddress(IPAddress Address, int Port)
 {
-    internal const string Allowed =
+    internal const string ExpectedFormat =
         "http://ADDRESS:PORT or https://ADDRESS:PORT with a numeric address or localhost, such as http://127.0.0.1:8443";
 
-    /// <summary>Whether the address is reachable only from this machine.</summary>
     public bool IsLoopback => IPAddress.IsLoopback(Address);
 
     /// <summary>Whether the port uses TLS, with the node's certificate. Requesting TLS without a certificate is an error.</summary>
@@ -24,23 +23,20 @@ public sealed record ListenAddress(IPAddress Address, int Port)
 
     public override string ToString() => (UsesTls ? "https://" : "http://") + EndPoint;
 
-    /// <param name="text">The address as the operator wrote it.</param>
-    /// <param name="address">The address, if the text is valid.</param>
-    /// <param name="error">If the text is invalid, the reason, as a clause such as "must be ...".</param>
     public static bool TryParse(string text, [NotNullWhen(true)] out ListenAddress? address, [NotNullWhen(false)] out string? error)
     {
         address = null;
         error = null;
         if (!Uri.TryCreate(text, UriKind.Absolute, out Uri? uri) || uri.PathAndQuery != "/" || uri.UserInfo.Length > 0)
-            error = "must be " + Allowed;
+            error = "must be " + ExpectedFormat;
         else if (uri.Scheme is not ("http" or "https"))
-            error = "must be " + Allowed;
+            error = "must be " + ExpectedFormat;
         else if (uri.Host == "localhost")
             address = new ListenAddress(IPAddress.Loopback, uri.Port) { UsesTls = uri.Scheme == "https" };
         else if (IPAddress.TryParse(uri.Host.Trim('[', ']'), out IPAddress? ip))
             address = new ListenAddress(ip, uri.Port) { UsesTls = uri.Scheme == "https" };
         else
-            error = "must be " + Allowed;
+            error = "must be " + ExpectedFormat;
         return address is not null;
     }
 }

@@ -38,5 +38,5 @@ public sealed record OidcOptions
     public ImmutableArray<string> Scopes { get; init; } = [];
 
     /// <summary>Names one of this issuer's settings, such as <c>client-id</c>, in a message.</summary>
-    public string NameOf(string setting) => Name.Length == 0 ? $"access.oidc-{setting}" : $"{Name}.{setting} in access.oidc-issuers";
+    public string OptionName(string setting) => Name.Length == 0 ? $"access.oidc-{setting}" : $"{Name}.{setting} in access.oidc-issuers";
 }

@@ -127,7 +127,7 @@ public record ServerOptions
     public EtcdOptions Etcd { get; init; } = new();
 
     /// <summary>The limit on this node's open files. If a process runs several nodes, each gets a share of the process's limit.</summary>
-    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
+    public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.ForCurrentProcess();
 
     /// <summary>The name that is shown to other members and operators.</summary>
     public string EffectiveNodeName => NodeName.Length > 0 ? NodeName : "node-" + RaftNodeId;
@@ -136,10 +136,11 @@ public record ServerOptions
 
     /// <summary>Returns a table's size limits. A table that is served through the etcd API allows keys as long as etcd does.</summary>
     internal Limits LimitsOf(string table) =>
-        HasEtcdPort(table) ? Limits with { KeyBytes = (int)Math.Max(MaxKeyBytes, Etcd.MaxKeyBytes) } : Limits;
+        HasEtcdPort(table) ? Limits with { MaxKeyBytes = (int)Math.Max(MaxKeyBytes, Etcd.MaxKeyBytes) } : Limits;
 
     /// <summary>
     /// Whether the table is served through the etcd API. A staged table, its draft and its rings count as one table here.
     /// </summary>
-    internal bool HasEtcdPort(string table) => Etcd.Ports.Any(port => StagedName.TableOf(port.Table) == StagedName.TableOf(table));
+    internal bool HasEtcdPort(string table) =>
+        Etcd.Ports.Any(port => StagedTableNames.TableOf(port.Table) == StagedTableNames.TableOf(table));
 }

@@ -6,7 +6,7 @@ namespace Regatta.Server.Options;
 internal static class SiteAddress
 {
     /// <summary>Accepts http://HOST:PORT and https://HOST:PORT.</summary>
-    public static bool TryRead(string text, [NotNullWhen(true)] out Uri? address) =>
+    public static bool TryParse(string text, [NotNullWhen(true)] out Uri? address) =>
         Uri.TryCreate(text, UriKind.Absolute, out address)
             && address is { Scheme: "http" or "https", PathAndQuery: "/", UserInfo: "", Host.Length: > 0, Port: > 0 };
 }

@@ -6,12 +6,11 @@ namespace Regatta.Server.Options;
 /// <param name="Address">The address as HOST:PORT. An IPv6 address must be in brackets.</param>
 public sealed record SiteMember(long NodeId, string Address)
 {
-    /// <summary>Returns why other nodes could not connect to the address, or null if it looks usable.</summary>
-    internal string? AddressProblem()
+    internal string? ValidateAddress()
     {
         if (!HostPort.TrySplit(Address, out string? host, out int port) || port == 0)
             return $"node {NodeId} has the address {Address}; it must have a port from 1 to 65535, so that the other nodes can connect";
-        return IPAddress.TryParse(host, out IPAddress? ip) && HostPort.IsAny(ip)
+        return IPAddress.TryParse(host, out IPAddress? ip) && HostPort.IsWildcard(ip)
             ? $"node {NodeId} has the address {Address}, which means all interfaces; use an address that the other nodes can connect to"
             : null;
     }

@@ -13,37 +13,37 @@ namespace Regatta.Server.Releases;
 
 /// <summary>The unreleased changes of a draft.</summary>
 /// <param name="Revision">The draft's revision.</param>
-/// <param name="Violations">Messages that describe which of the table's pre-release checks the changes fail.</param>
-/// <param name="Hotfixed">The changed keys that are left out of the release because they have a hotfix.</param>
+/// <param name="GuardViolations">Messages that describe which of the table's pre-release checks the changes fail.</param>
+/// <param name="HotfixedKeys">The changed keys that are left out of the release because they have a hotfix.</param>
 internal sealed record DraftChanges(
-    long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations, IReadOnlyList<ByteString> Hotfixed);
+    long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> GuardViolations, IReadOnlyList<ByteString> HotfixedKeys);
 
 /// <summary>Compares a draft table with the last completed release. Scans both in full, so it needs no changelog. Thread-safe.</summary>
 internal sealed class DraftComparison(ServedTables served, ReadScheduler scheduler, ISchemaEvaluator evaluator)
 {
     // A release's size is limited because it must fit into one Raft entry and one replication message.
-    private const int MostKeys = 100_000;
-    private const int MostBytes = 16 << 20;
+    private const int MaxReleaseKeys = 100_000;
+    private const int MaxReleaseBytes = 16 << 20;
 
-    private const int StepBytes = 1 << 20;
+    private const int ScanStepBytes = 1 << 20;
 
-    private readonly SchemaGuard _schemas = new(evaluator);
+    private readonly SchemaGuard _schemaGuard = new(evaluator);
 
     // A comparison holds all changes in memory, and any reader can ask for one.
-    private SemaphoreSlim Turn { get; } = new(1);
+    private SemaphoreSlim CompareLock { get; } = new(1);
 
     /// <summary>Creates a comparison with a turn and a child process of its own, whose calls do not delay this one's.</summary>
-    public DraftComparison Separate() => new(served, scheduler, evaluator);
+    public DraftComparison CreateIndependent() => new(served, scheduler, evaluator);
 
     /// <param name="bytes">The total size of the changed keys and their old and new values.</param>
     /// <exception cref="ServerException">The changes are too many or too large for one release.</exception>
-    public static void ThrowIfTooLarge(int keys, long bytes)
+    public static void ThrowIfTooLarge(int keyCount, long bytes)
     {
-        if (keys > MostKeys || bytes > MostBytes)
+        if (keyCount > MaxReleaseKeys || bytes > MaxReleaseBytes)
         {
-            string excess = keys > MostKeys
-                ? $"it changes more than {MostKeys} keys"
-                : $"its keys and their old and new values exceed {MostBytes >> 20} MiB";
+            string excess = keyCount > MaxReleaseKeys
+                ? $"it changes more than {MaxReleaseKeys} keys"
+                : $"its keys and their old and new values exceed {MaxReleaseBytes >> 20} MiB";
             throw ServerError.Precondition($"the release is too large: {excess}; split the changes into several releases").ToException();
         }
     }
@@ -52,8 +52,8 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     /// <exception cref="ServerException">This node cannot serve the draft.</exception>
     public ServedTable? FindDraft(string table)
     {
-        ByteString name = ByteString.CopyFromUtf8(StagedName.DraftOf(table));
-        return served.Find(name) is null && served.Snapshot.Fault(name.Span) is null ? null : served.Get(name);
+        ByteString name = ByteString.CopyFromUtf8(StagedTableNames.DraftOf(table));
+        return served.Find(name) is null && served.Snapshot.FindFault(name.Span) is null ? null : served.Get(name);
     }
 
     /// <summary>
@@ -63,17 +63,17 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
     {
         ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.Precondition(
-            $"the draft table '{StagedName.DraftOf(decision.Table)}' does not exist; "
+            $"the draft table '{StagedTableNames.DraftOf(decision.Table)}' does not exist; "
             + $"restore it from a backup, or create a new draft with `regatta release init {decision.Table} --plan FILE`").ToException();
         await draft.Group.BarrierBeforeWriteAsync(deadline);
-        await Turn.WaitAsync(deadline.Token);
+        await CompareLock.WaitAsync(deadline.Token);
         try
         {
             return await ScanAsync(table, draft, decision, deadline);
         }
         finally
         {
-            Turn.Release();
+            CompareLock.Release();
         }
     }
 
@@ -82,28 +82,31 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         using ITableView view = draft.Group.Reader.OpenView();
         List<ValueChange> changes = [];
         long bytes = 0;
-        using ViewComparison comparison = new(table.Keys, view, (before, after) =>
+        using ViewComparison comparison = new(table.KeyView, view, (before, after) =>
         {
-            changes.Add(ContentChanges.Of(before, after));
+            changes.Add(ContentChanges.FromRecords(before, after));
             ThrowIfTooLarge(changes.Count, bytes += changes[^1].CalculateSize());
         });
-        await scheduler.RunAsync(_ => comparison.Advance(StepBytes), isLarge: false, deadline.Token);
+        await scheduler.RunAsync(_ => comparison.Advance(ScanStepBytes), isLarge: false, deadline.Token);
         HashSet<ByteString> hotfixed = decision.HotfixedKeys();
-        ByteString[] leftOut = [.. changes.Select(static change => change.Key).Where(hotfixed.Contains)];
+        ByteString[] excludedKeys = [.. changes.Select(static change => change.Key).Where(hotfixed.Contains)];
         changes.RemoveAll(change => hotfixed.Contains(change.Key));
         IAsyncEnumerable<string> violations = LostHotfixes(decision, changes, view, draft.Group.Reader.Break).ToAsyncEnumerable()
-            .Concat(GuardRules.ViolationsAsync(decision.Plan, changes, (comparison.Keys, comparison.Bytes), _schemas, deadline.Token));
-        return new DraftChanges(view.Revision, changes, await GuardRules.LimitedAsync(violations), leftOut);
+            .Concat(ReleaseGuardChecks.FindViolationsAsync(
+                decision.Plan, changes, (comparison.FirstViewKeyCount, comparison.FirstViewBytes), _schemaGuard, deadline.Token));
+        return new DraftChanges(view.Revision, changes, await ReleaseGuardChecks.TruncateListAsync(violations), excludedKeys);
     }
 
     /// <summary>
     /// Returns a message for each hotfix that is missing from the draft, because releasing the draft would accidentally undo it. A hotfix
     /// can be missing if the disk was full when it was written, or if it was lost in a history break.
     /// </summary>
-    private static IEnumerable<string> LostHotfixes(Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak jump) =>
-        decision.Hotfixes.Where(fix => (fix.MissedDraft || jump.MaySkip(fix.DraftRevision))
+    private static IEnumerable<string> LostHotfixes(
+        Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak historyBreak) =>
+        decision.Hotfixes.Where(fix => (fix.MissedDraft || historyBreak.MaySkip(fix.DraftRevision))
                 && changes.Exists(change => change.Key == fix.Key)
                 && !(draft.TryGetHeader(fix.Key.Span, out RecordHeader header) && header.ModRevision > fix.DraftRevision))
-            .Select(static fix => $"the draft lost the hotfix of {Excerpt.Quoted(fix.Key)}, so releasing it would undo the hotfix; write "
-                + "that key to the draft again");
+            .Select(
+                static fix => $"the draft lost the hotfix of {TextExcerpt.Quoted(fix.Key)}, so releasing it would undo the hotfix; write "
+                    + "that key to the draft again");
 }

@@ -18,52 +18,55 @@ namespace Regatta.Server.Releases;
 internal sealed class DraftReview(
     StagedView table, Decision decision, DraftChanges draft, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
 {
-    private const int MostSuspects = 16;
+    private const int MaxSuspectKeys = 16;
 
-    public FailedChanges Failed { get; } = FailedChanges.Compare(table, decision, draft.Changes);
+    public FailedReleaseOverlap PastFailures { get; } = FailedReleaseOverlap.Compare(table, decision, draft.Changes);
 
-    private string[] SilentSites => [.. decision.Rings.SelectMany(SitesOf).Where(Diagnosis.IsSilent).Select(static site => site.Name)];
+    private string[] SilentSites =>
+        [.. decision.Rings.SelectMany(SitesOf).Where(HealthDiagnosis.IsSilent).Select(static site => site.Name)];
 
-    private TableFeedback[] FirstRing => field ??=
-        [.. SitesOf(decision.Rings[0]).SelectMany(static site => site.Feedback).Where(one => one.Served?.Table == decision.Table)];
+    private TableFeedback[] FirstRingFeedback => field ??=
+        [.. SitesOf(decision.Rings[0]).SelectMany(static site => site.Feedback).Where(report => report.Served?.Table == decision.Table)];
 
-    private IEnumerable<ReadRange> ReadRanges => FeedbackSums.Sum(FirstRing).ReadRanges;
+    private IEnumerable<ReadRange> ReadRanges => ReleaseFeedbackMerger.Sum(FirstRingFeedback).ReadRanges;
 
     /// <summary>
     /// Captures the situation at the start of a release, for judging the release later: which sites have already stopped reporting, which
     /// keys clients are reading, and which changes have failed before.
     /// </summary>
-    public KeptEvidence Evidence()
+    public KeptEvidence CreateBaseline()
     {
-        ByteString[] suspects = [.. Failed.Keys.Except(KeySpan.Outside(Failed.ReadThen, Failed.Keys))];
+        ByteString[] suspects = [.. PastFailures.Keys.Except(KeySpan.KeysOutside(PastFailures.ReadRangesAtFailure, PastFailures.Keys))];
         return new KeptEvidence
         {
             SilentSites = { SilentSites },
             ReadRanges = { ReadRanges },
-            Suspects = { KeySpan.Outside(ReadRanges, suspects).Union(suspects).Take(MostSuspects) },
+            Suspects = { KeySpan.KeysOutside(ReadRanges, suspects).Union(suspects).Take(MaxSuspectKeys) },
         };
     }
 
-    public IEnumerable<string> Warnings()
+    public IEnumerable<string> GetWarnings()
     {
-        if (draft.Hotfixed.Count > 0)
-            yield return $"leaving out {Names(draft.Hotfixed)}: a hotfix stays until `regatta release hotfix {decision.Table} KEY --lift`";
-        if (Failed.Overlapped is not null)
-            yield return $"the same change to {Names(Failed.Keys.InKeyOrder())} has failed before: {Failed.Repeated ?? Failed.Overlapped}";
+        if (draft.HotfixedKeys.Count > 0)
+            yield return $"leaving out {FormatKeys(draft.HotfixedKeys)}: "
+                + $"a hotfix stays until `regatta release hotfix {decision.Table} KEY --lift`";
+        if (PastFailures.OverlapMessage is not null)
+            yield return $"the same change to {FormatKeys(PastFailures.Keys.InKeyOrder())} has failed before: "
+                + $"{PastFailures.RepeatMessage ?? PastFailures.OverlapMessage}";
         if (UnreadKeys() is [_, ..] unread)
-            yield return $"nobody in ring '{decision.Rings[0].Name}' watches or polls {Names(unread)}";
+            yield return $"nobody in ring '{decision.Rings[0].Name}' watches or polls {FormatKeys(unread)}";
         if (SilentSites is [_, ..] silent)
-            yield return $"the release skips these silent sites, unless that leaves an early ring empty: {ShortText.List(silent)}";
+            yield return $"the release skips these silent sites, unless that leaves an early ring empty: {ShortText.FormatList(silent)}";
     }
 
-    private static string Names(IEnumerable<ByteString> keys) => ShortText.List([.. keys.Select(Excerpt.Quoted)]);
+    private static string FormatKeys(IEnumerable<ByteString> keys) => ShortText.FormatList([.. keys.Select(TextExcerpt.Quoted)]);
 
-    private SiteReport[] SitesOf(RingTarget ring) => RingSites.Of(decision.Plan, ring.Name, reports, hasTable);
+    private SiteReport[] SitesOf(RingTarget ring) => RingSites.GetReports(decision.Plan, ring.Name, reports, hasTable);
 
     /// <summary>
     /// Returns the changed keys that no client in the first ring reads. Empty if no site has reported yet, as just after <c>release
     /// init</c>.
     /// </summary>
     private ByteString[] UnreadKeys() =>
-        FirstRing.Length == 0 ? [] : KeySpan.Outside(ReadRanges, draft.Changes.Select(static change => change.Key));
+        FirstRingFeedback.Length == 0 ? [] : KeySpan.KeysOutside(ReadRanges, draft.Changes.Select(static change => change.Key));
 }

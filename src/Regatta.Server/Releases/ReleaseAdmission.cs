@@ -17,23 +17,23 @@ namespace Regatta.Server.Releases;
 /// space is low or a ring has no sites. Thread-safe.
 /// </summary>
 internal sealed class ReleaseAdmission(
-    ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, TxnCost cost, ServerOptions options,
-    TimeProvider time)
+    ServedTables served, TableCapacityCheck tables, SiteHealthQueries reports, IGroupHost groups, TxnWorkLimiter cost,
+    ServerOptions options, TimeProvider time)
 {
     // How long to wait for a site's first report before rejecting a plan that needs the site. A newly started site reports within about two
     // seconds.
-    private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
+    private static readonly TimeSpan FirstSiteReportTimeout = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
     /// <summary>
     /// Throws if the site could not carry out a release plan, for example because disk space is low or the plan needs too many tables.
     /// </summary>
-    /// <param name="plan">Must be valid according to <see cref="PlanRules.Problem"/>.</param>
+    /// <param name="plan">Must be valid according to <see cref="ReleasePlanValidator.Validate"/>.</param>
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {
         ThrowIfDiskIsLow();
         if (served.Snapshot.Find(table)?.Group.Reader is { Staging.IsStaged: false } reader
-            && await cost.ExceedsAsync(reader, [KeyRange.From(default)], options.MaxStagedKeys, deadline))
+            && await cost.ExceedsKeyLimitAsync(reader, [KeyRange.From(default)], options.MaxStagedKeys, deadline))
         {
             throw ServerError.Precondition(
                 $"table '{table}' is too large for staged releases, which copy it for each ring and read it for each release: the limit "
@@ -44,17 +44,18 @@ internal sealed class ReleaseAdmission(
             await WebhookSecrets.ReadAsync(options, table, deadline.Token);
         // Count how many additional tables the plan needs. Existing draft and ring tables all reduce that number, because each is either
         // reused or deleted before new ones are created.
-        int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);
-        int more = plan.Rings.Count + 1 - existing;
-        if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
+        int existingCount = served.Snapshot.Tables.Count(
+            other => StagedTableNames.IsDraftOrRing(other.Name) && StagedTableNames.TableOf(other.Name) == table);
+        int neededCount = plan.Rings.Count + 1 - existingCount;
+        if (neededCount > 0 && await tables.CheckCapacityAsync(neededCount, deadline.Token) is { } shortage)
             throw ServerError.Precondition(
-                $"the release plan needs {more} more table(s) for its draft and rings, "
+                $"the release plan needs {neededCount} more table(s) for its draft and rings, "
                 + $"which would exceed the limit on tables: {shortage}").ToException();
 
-        long began = time.GetTimestamp();
-        while (PlanRules.EmptyRing(plan, [.. reports.Local().Sites.Select(static site => site.Name)]) is { } problem)
+        long startedAt = time.GetTimestamp();
+        while (ReleasePlanValidator.CheckEmptyRings(plan, [.. reports.ListCached().Sites.Select(static site => site.Name)]) is { } problem)
         {
-            if (time.GetElapsedTime(began) > NewSiteWait || deadline.Token.IsCancellationRequested)
+            if (time.GetElapsedTime(startedAt) > FirstSiteReportTimeout || deadline.Token.IsCancellationRequested)
                 throw problem.ToException();
             await Task.WhenAll(reports.FetchAsync(deadline.Token), Task.Delay(PollInterval, time, deadline.Token))
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -19,71 +19,71 @@ namespace Regatta.Server.Releases;
 /// controllers to run at once.
 /// </summary>
 internal sealed partial class ReleaseController(
-    StagedTables staged, ServedTables served, Decisions decisions, RingUpdates rings, SiteReports reports, ReleaseChecks checks,
-    SitePlacements placements, WriteGate gate, CallDeadlines deadlines, ServerOptions options, TimeProvider time,
-    ReleaseQueries queries, WebhookClient webhooks, ILogger<ReleaseController> logger)
+    StagedTables staged, ServedTables served, ReleaseStateCommitter decisions, RingTableUpdater rings, SiteHealthQueries reports,
+    ExternalCheckRunner checks, SitePlacements placements, WriteGate gate, CallDeadlinePool deadlines, ServerOptions options,
+    TimeProvider time, ReleaseQueries queries, WebhookClient webhooks, ILogger<ReleaseController> logger)
 {
-    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan SuperviseInterval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan StepInterval = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan StepTimeout = TimeSpan.FromMinutes(5);
 
-    private readonly Dictionary<ServedTable, Task> _loops = [];
+    private readonly Dictionary<ServedTable, Task> _controlLoops = [];
 
-    /// <summary>Runs a control loop for each staged table that this node leads, until cancelled.</summary>
     public async Task RunAsync(CancellationToken stopping)
     {
-        await WorkLoop.RunAsync(SuperviseAsync, [served.Published], time, logger, stopping);
-        await Task.WhenAll(_loops.Values).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await WorkLoop.RunAsync(SuperviseAsync, [served.TablesPublished], time, logger, stopping);
+        await Task.WhenAll(_controlLoops.Values).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task<TimeSpan> SuperviseAsync(CancellationToken stopping)
     {
-        KeyValuePair<ServedTable, Task>[] ended = [.. _loops.Where(static loop => loop.Value.IsCompleted)];
+        KeyValuePair<ServedTable, Task>[] ended = [.. _controlLoops.Where(static loop => loop.Value.IsCompleted)];
         foreach ((ServedTable table, _) in ended)
-            _loops.Remove(table);
-        foreach (ServedTable table in staged.All.Where(table => Leads(table) && !_loops.ContainsKey(table)))
-            _loops.Add(table, Task.Run(() => DriveAsync(table, stopping), CancellationToken.None));
+            _controlLoops.Remove(table);
+        foreach (ServedTable table in staged.All.Where(table => IsLeaderOf(table) && !_controlLoops.ContainsKey(table)))
+            _controlLoops.Add(table, Task.Run(() => RunControlLoopAsync(table, stopping), CancellationToken.None));
         // Prefetch the sites' health reports on every node of the leader site. Any node can then tell which sites have received a release,
         // without waiting for other nodes.
         if (gate.IsLeaderSite && staged.All.Any())
             await reports.FetchAsync(stopping);
-        await Task.WhenAll([.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => AssistAsync(table, stopping))]);
-        return Interval;
+        await Task.WhenAll(
+            [.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => UpdateLedRingsAsync(table, stopping))]);
+        return SuperviseInterval;
     }
 
     /// <summary>
     /// Applies overdue updates to the ring tables, if this node is the Raft leader of a ring table but not of the staged table. The staged
     /// table's leader normally does this, but it cannot if its own copy of a ring table is damaged.
     /// </summary>
-    private async Task AssistAsync(ServedTable table, CancellationToken stopping)
+    private async Task UpdateLedRingsAsync(ServedTable table, CancellationToken stopping)
     {
-        if (Leads(table) || !gate.CanWrite(table) || staged.DecisionOf(table) is not { } decision
+        if (IsLeaderOf(table) || !gate.CanWrite(table) || staged.GetDecision(table) is not { } decision
             || decision.Rings.All(ring => staged.FindRing(table, ring)?.Group.LeaderNodeId != options.RaftNodeId))
             return;
-        using TimeLimit limit = new(Interval, time, stopping);
+        using TimeLimit limit = new(SuperviseInterval, time, stopping);
         await rings.TryUpdateOverdueAsync(table, decision, limit.Token);
     }
 
-    private bool Leads(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.Staging.IsStaged
+    private bool IsLeaderOf(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.Staging.IsStaged
         && table.Group.LeaderNodeId == options.RaftNodeId && gate.CanWrite(table);
 
     /// <summary>
     /// Runs one table's control loop for one Raft term. Each new term restarts the bake timer, because this node might have missed signs of
     /// a bad release while it was not the leader.
     /// </summary>
-    private async Task DriveAsync(ServedTable table, CancellationToken stopping)
+    private async Task RunControlLoopAsync(ServedTable table, CancellationToken stopping)
     {
         long term = table.Group.Term;
-        await using ReleaseJudge judge = new(reports, placements, checks, time);
+        await using ReleaseEvaluator evaluator = new(reports, placements, checks, time);
         await using WebhookDelivery delivery = new(table, staged, decisions, queries, webhooks, deadlines, time);
-        while (Leads(table) && table.Group.Term == term)
+        while (IsLeaderOf(table) && table.Group.Term == term)
         {
-            await TryAsync(StepAsync(table, judge, stopping));
-            await TryAsync(delivery.StepAsync(stopping));
+            await LogFailureAsync(StepAsync(table, evaluator, stopping));
+            await LogFailureAsync(delivery.StepAsync(stopping));
             await Task.Delay(StepInterval, time, stopping);
         }
 
-        async Task TryAsync(Task step)
+        async Task LogFailureAsync(Task step)
         {
             try
             {
@@ -96,35 +96,38 @@ internal sealed partial class ReleaseController(
         }
     }
 
-    private async Task StepAsync(ServedTable table, ReleaseJudge judge, CancellationToken stopping)
+    private async Task StepAsync(ServedTable table, ReleaseEvaluator evaluator, CancellationToken stopping)
     {
         using TimeLimit limit = new(StepTimeout, time, stopping);
         using CallDeadline deadline = deadlines.StartUnlimited(limit.Token);
-        if (staged.DecisionOf(table)?.NeedsRecovery(table.Group.Reader) == true)
+        if (staged.GetDecision(table)?.NeedsRecovery(table.Group.Reader) == true)
             await decisions.RecoverAsync(table, deadline);
-        if (staged.DecisionOf(table) is not { } decision || RingTables.IsBeingRemoved(table, decision))
+        if (staged.GetDecision(table) is not { } decision || RingTableReconciler.IsBeingRemoved(table, decision))
             return;
         if (decision.IsOverdue(time.GetUtcNow()) && !decision.IsReportedStuck)
-            decision = await CommitAsync(table, decision, Bake.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
-        if ((decision.Ring.Length > 0 || (decision.Phase == ReleasePhase.Interrupted && Verdicts.Reached(decision).Any()))
-            && await judge.JudgeAsync(decision, stopping) is { Step: not BakeStep.None } bake
-            && (bake.Step != BakeStep.Pass || rings.Agrees(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
+            decision =
+                await CommitAsync(table, decision, BakeTimer.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
+        if ((decision.Ring.Length > 0 || (decision.Phase == ReleasePhase.Interrupted && ReleaseVerdictRules.ReachedRings(decision).Any()))
+            && await evaluator.EvaluateAsync(decision, stopping) is { Step: not BakeAction.None } bake
+            && (bake.Step != BakeAction.Pass
+                || rings.IsUpToDate(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
         {
-            decision = await CommitAsync(table, decision, Bake.ReasonOf(bake.Judgement), bake.ApplyTo, deadline);
-            if (bake.Step is BakeStep.Pass or BakeStep.Abort)
+            decision = await CommitAsync(table, decision, BakeTimer.ReasonOf(bake.Judgement), bake.ApplyTo, deadline);
+            if (bake.Step is BakeAction.Pass or BakeAction.Abort)
                 await rings.TryUpdateAllAsync(table, decision, deadline.Token);
         }
 
         await rings.TryUpdateOverdueAsync(table, decision, deadline.Token);
     }
 
-    private Task<Decision> CommitAsync(ServedTable table, Decision judged, string reason, Action<NextDecision> step, CallDeadline deadline)
+    private Task<Decision> CommitAsync(
+        ServedTable table, Decision expected, string reason, Action<ReleaseStateMachine> step, CallDeadline deadline)
     {
-        return decisions.CommitAsync(table, new Actor(Name: null, reason, time.GetUtcNow()), TakeStepAsync, deadline);
+        return decisions.CommitAsync(table, new ReleaseStepAuthor(Name: null, reason, time.GetUtcNow()), TakeStepAsync, deadline);
 
-        Task TakeStepAsync(NextDecision next)
+        Task TakeStepAsync(ReleaseStateMachine next)
         {
-            if (next.Table.ReadDecision()?.Mark != judged.Mark)
+            if (next.Table.ReadDecision()?.Mark != expected.Mark)
                 throw new ServerException(ErrorKind.Aborted,
                     "the release's next automatic step was skipped, because the release changed while its health was being evaluated");
             step(next);

@@ -7,22 +7,22 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Releases;
 
 /// <summary>Summarizes staged tables for metrics and <c>regatta status</c>, from this node's copies. Thread-safe.</summary>
-internal sealed class ReleaseHealth(StagedTables staged, RingUpdates rings, SiteLeadership leadership, TimeProvider time)
+internal sealed class ReleaseHealth(StagedTables staged, RingTableUpdater rings, SiteLeadership leadership, TimeProvider time)
 {
     /// <summary>
     /// Returns the release progress of all staged tables. Empty at a follower site, which could otherwise keep reporting a long-finished
     /// release while it is cut off.
     /// </summary>
-    public IEnumerable<ReleaseProgress> All() => leadership.Leads ? staged.All.Select(ProgressOf).OfType<ReleaseProgress>() : [];
+    public IEnumerable<ReleaseProgress> GetAll() => leadership.IsLeaderSite ? staged.All.Select(GetProgress).OfType<ReleaseProgress>() : [];
 
-    public IEnumerable<HealthFinding> StuckReleases() => All().Select(static one => one.Finding()).OfType<HealthFinding>();
+    public IEnumerable<HealthFinding> StuckReleases() => GetAll().Select(static progress => progress.GetFinding()).OfType<HealthFinding>();
 
-    private ReleaseProgress? ProgressOf(ServedTable table)
+    private ReleaseProgress? GetProgress(ServedTable table)
     {
         try
         {
-            return staged.DecisionOf(table) is { } decision && !RingTables.IsBeingRemoved(table, decision)
-                ? new(decision, decision.Rings.FirstOrDefault(ring => !rings.Agrees(table, decision, ring))?.Name, time.GetUtcNow())
+            return staged.GetDecision(table) is { } decision && !RingTableReconciler.IsBeingRemoved(table, decision)
+                ? new(decision, decision.Rings.FirstOrDefault(ring => !rings.IsUpToDate(table, decision, ring))?.Name, time.GetUtcNow())
                 : null;
         }
         catch (TableClosedException)

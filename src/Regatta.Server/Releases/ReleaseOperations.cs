@@ -20,45 +20,47 @@ namespace Regatta.Server.Releases;
 /// applied to the ring tables. Thread-safe.
 /// </summary>
 internal sealed class ReleaseOperations(
-    ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
-    DraftComparison drafts, ReleaseQueries queries, WriteGate gate, ReleaseAdmission admission, ReleaseChecks checks,
-    StagedRestores restores, TableCatalogue catalogue, Authorizer authorizer, ISchemaEvaluator evaluator, TimeProvider time)
+    ReleaseAuthorizer access, ReleaseRouter router, ServedTables served, StagedTables staged, ReleaseStateCommitter decisions,
+    RingTableUpdater rings, DraftComparison drafts, ReleaseQueries queries, WriteGate gate, ReleaseAdmission admission,
+    ExternalCheckRunner checks, StagedTableRestoreGuard restores, TableCatalogue catalogue, Authorizer authorizer,
+    ISchemaEvaluator evaluator, TimeProvider time)
 {
     // Not shared with the drafts, so that a reader's dry runs cannot delay a hotfix.
-    private readonly SchemaGuard _schemas = new(evaluator);
+    private readonly SchemaGuard _schemaGuard = new(evaluator);
 
-    public Task<ReleaseStatus> InitAsync(Call call, InitReleasesRequest request)
+    public Task<ReleaseStatus> EnableStagingAsync(Call call, InitReleasesRequest request)
     {
         authorizer.AuthorizeTableChange(call, request.Table);
-        return PlanRules.Problem(request.Table, request.Plan) is { } problem
+        return ReleasePlanValidator.Validate(request.Table, request.Plan) is { } problem
             ? throw problem.ToException()
-            : router.RunAsync(call, request.Table, request, (table, deadline) => InitHereAsync(call, table, request.Plan, deadline));
+            : router.RunAsync(call, request.Table, request, (table, deadline) => InitLocallyAsync(call, table, request.Plan, deadline));
     }
 
-    public Task<RemoveReleasesResponse> RemoveAsync(Call call, RemoveReleasesRequest request)
+    public Task<RemoveReleasesResponse> DisableStagingAsync(Call call, RemoveReleasesRequest request)
     {
         authorizer.AuthorizeTableChange(call, request.Table);
         return router.RunAsync(call, request.Table, request, async (table, deadline) =>
         {
             await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);
-            await WaitAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.NamedAfter(table).Any(), table, deadline);
+            await WaitForTablesAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.GetRingTables(table).Any(), table, deadline);
             // Catch up with the catalogue, because this node might not have seen the draft's deletion yet.
             if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
-                throw deadline.Expired(
+                throw deadline.ExpiredError(
                     "staged releases are turned off, but the draft may still exist; check with "
                     + "`regatta table list`", WriteOutcome.Applied);
-            return request.DiscardDraft || catalogue.Find(StagedName.DraftOf(table.Name)) is not { } kept
+            return request.DiscardDraft || catalogue.Find(StagedTableNames.DraftOf(table.Name)) is not { } keptDraft
                 || table.Group.Reader.Staging.IsStaged
                 ? new RemoveReleasesResponse()
                 : throw new ServerException(
                     ErrorKind.DraftExists,
-                    $"staged releases are turned off, but the draft '{kept.Name}' was not deleted, "
-                    + $"because a client has just written to it; copy any keys that you need, then run `regatta table delete {kept.Name}`",
+                    $"staged releases are turned off, but the draft '{keptDraft.Name}' was not deleted, "
+                    + $"because a client has just written to it; copy any keys that you need, "
+                    + $"then run `regatta table delete {keptDraft.Name}`",
                     WriteOutcome.Applied);
 
-            async Task BeginAsync(NextDecision next)
+            async Task BeginAsync(ReleaseStateMachine next)
             {
-                next.BeginRemoval();
+                next.BeginUnstaging();
                 if (request.DiscardDraft || drafts.FindDraft(table.Name) is null)
                     return;
                 DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
@@ -72,7 +74,7 @@ internal sealed class ReleaseOperations(
     }
 
     public Task<ReleaseStatus> StartAsync(Call call, StartReleaseRequest request) =>
-        DecideAsync(call, request.Table, request, async (_, next, deadline) =>
+        CommitStepAsync(call, request.Table, request, async (_, next, deadline) =>
         {
             next.RequireIdle();
             admission.ThrowIfDiskIsLow();
@@ -81,12 +83,15 @@ internal sealed class ReleaseOperations(
                 throw Conflict("the draft has changed since you reviewed it; nothing was released");
             if (draft.Changes.Count == 0)
                 throw ServerError.Precondition(
-                    $"nothing to release: the draft has no changes; write to '{StagedName.DraftOf(request.Table)}' first").ToException();
-            if (draft.Violations.Count > 0 && !request.OverrideGuards)
+                    $"nothing to release: the draft has no changes; write to '{StagedTableNames.DraftOf(request.Table)}' first")
+                    .ToException();
+            if (draft.GuardViolations.Count > 0 && !request.OverrideGuards)
             {
-                throw GuardRules.Refusal(
+                throw ReleaseGuardChecks.ViolationError(
                     "a guard refused the release; correct the draft, or use --override-guards",
-                    access.SeesValues(call, request.Table) ? draft.Violations : ["details require the right to read the whole table"]);
+                    access.CanReadValues(call, request.Table)
+                        ? draft.GuardViolations
+                        : ["details require the right to read the whole table"]);
             }
 
             await checks.ThrowIfUnusableAsync(request.Table, next.Decision.Plan, next.Decision.Stable, deadline.Token);
@@ -94,17 +99,17 @@ internal sealed class ReleaseOperations(
             Release release = new()
             {
                 DraftRevision = draft.Revision,
-                Overridden = { draft.Violations },
+                Overridden = { draft.GuardViolations },
                 IsInsisted = request.Insist,
-                Warnings = { review.Warnings() },
+                Warnings = { review.GetWarnings() },
             };
-            next.Start(release, draft.Changes, review.Evidence());
+            next.Start(release, draft.Changes, review.CreateBaseline());
         });
 
     public Task<ReleaseStatus> RollbackAsync(Call call, RollbackRequest request) =>
-        DecideAsync(call, request.Table, request, (_, next, _) =>
+        CommitStepAsync(call, request.Table, request, (_, next, _) =>
         {
-            (long target, List<ValueChange> changes) = ContentChanges.OfRollback(next.Table, next.Decision, request.To);
+            (long target, List<ValueChange> changes) = ContentChanges.ForRollback(next.Table, next.Decision, request.To);
             DraftComparison.ThrowIfTooLarge(changes.Count, changes.Sum(static change => (long)change.CalculateSize()));
             next.RollBack(target, changes, request.Now);
             return Task.CompletedTask;
@@ -114,27 +119,28 @@ internal sealed class ReleaseOperations(
     {
         // Once a release has been approved and has moved on, a further approval must name the current ring. Otherwise a retry of the first
         // approval would accidentally approve the next ring too.
-        if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } now
-            && now.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == now.Release))
+        if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } current
+            && current.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == current.Release))
             throw Conflict(
-                $"the release was already approved, and is now in ring '{now.Ring}'; to approve the next ring too, add --from {now.Ring}");
+                $"the release was already approved, and is now in ring '{current.Ring}'; to approve the next ring too, "
+                + $"add --from {current.Ring}");
         next.Approve();
     });
 
     public Task<ReleaseStatus> PromoteAsync(Call call, ReleaseStepRequest request) =>
-        DecideAsync(call, request.Table, request, async (table, next, deadline) =>
+        CommitStepAsync(call, request.Table, request, async (table, next, deadline) =>
         {
-            ThrowIfMovedOn(request, next.Decision);
+            ThrowIfOutdated(request, next.Decision);
             if (next.Decision.Rings.FirstOrDefault(ring => ring.Name == next.Decision.Ring) is { } current)
             {
                 await rings.TryUpdateAllAsync(table, next.Decision, deadline.Token);
-                if (!rings.Agrees(table, next.Decision, current))
+                if (!rings.IsUpToDate(table, next.Decision, current))
                     throw ServerError.Unavailable(
                         $"cannot promote the release past ring '{current.Name}' yet, because it is still being applied to that ring; "
                         + "try again").ToException();
             }
 
-            next.Pass();
+            next.PassRing();
         });
 
     public Task<ReleaseStatus> PauseAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, static next => next.Pause());
@@ -157,52 +163,53 @@ internal sealed class ReleaseOperations(
     });
 
     public Task<ReleaseStatus> HotfixAsync(Call call, HotfixRequest request) =>
-        DecideAsync(call, request.Table, request, async (table, next, deadline) =>
+        CommitStepAsync(call, request.Table, request, async (table, next, deadline) =>
         {
             if (request.Lift)
             {
-                next.Lift(request.Keys.Select(static fix => fix.Key));
+                next.LiftHotfixes(request.Keys.Select(static fix => fix.Key));
                 return;
             }
 
-            TxnCommand write = new([], [.. request.Keys.Select(static fix => StagedView.Write(fix.Key, fix.NewValue()))], []);
-            Validation.ThrowOnForm(ByteString.CopyFromUtf8(table.Name), write);
-            Validation.ThrowOnLimits(write, table.Limits);
-            next.RequireRoomFor(request.Keys);
-            await GuardRules.CheckHotfixAsync(next.Decision.Plan, request.Keys, _schemas, deadline.Token);
+            TxnCommand write = new([], [.. request.Keys.Select(static fix => StagedView.PutOrDelete(fix.Key, fix.NewValue()))], []);
+            RequestValidation.ThrowIfMalformed(ByteString.CopyFromUtf8(table.Name), write);
+            RequestValidation.ThrowIfOverLimits(write, table.RequestLimits);
+            next.ThrowIfHotfixesTooLarge(request.Keys);
+            await ReleaseGuardChecks.CheckHotfixAsync(next.Decision.Plan, request.Keys, _schemaGuard, deadline.Token);
             // Write to the draft first, so that every release that starts after the hotfix contains it.
             (long revision, bool isMissed) = await WriteDraftAsync(next.Decision, write with { Origin = ActorOf(call).Origin }, deadline);
-            next.Hotfix(request.Keys.Select(fix => new Hotfix(fix) { MissedDraft = isMissed }), revision);
+            next.ApplyHotfix(request.Keys.Select(fix => new Hotfix(fix) { MissedDraft = isMissed }), revision);
         });
 
     private static ServerException Conflict(string message) => new(ErrorKind.Aborted, message, WriteOutcome.NotApplied);
 
-    private async Task<ReleaseStatus> InitHereAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
+    private async Task<ReleaseStatus> InitLocallyAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
-        if (plan.SecondPerson && access.NameOf(call).Length == 0)
+        if (plan.SecondPerson && access.GetCallerName(call).Length == 0)
             throw ServerError.Precondition(
                 "you must be authenticated to set a release plan that requires a second person's approval; "
                 + "set up access rules and use a certificate or token, or remove 'second-person' from the plan").ToException();
-        await _schemas.ThrowIfInvalidAsync(plan, deadline.Token);
+        await _schemaGuard.ThrowIfInvalidAsync(plan, deadline.Token);
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
-        await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
+        await checks.ThrowIfUnusableAsync(table.Name, plan, staged.GetDecision(table)?.Stable ?? 0, deadline.Token);
         // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision
         // first. Each retry therefore chooses a revision further ahead.
-        long room = 0;
+        long headroom = 0;
         Decision decision = await FindSamePlanAsync(table, plan, deadline)
-            ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, stages: true);
-        await WaitAsync(() => served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { HasArrived: true }, table, deadline);
-        await restores.FenceAsync(table, deadline);
-        await rings.CompleteAsync(table, decision, deadline);
-        return access.Redact(call, queries.StatusOf(table, decision));
+            ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, enablesStaging: true);
+        await WaitForTablesAsync(
+            () => served.Snapshot.Find(StagedTableNames.DraftOf(table.Name)) is { IsInitialSyncDone: true }, table, deadline);
+        await restores.AbortRunningRestoreAsync(table, deadline);
+        await rings.UpdateAllAsync(table, decision, deadline);
+        return access.Redact(call, queries.GetStatus(table, decision));
 
-        async Task PlanAsync(NextDecision next)
+        async Task PlanAsync(ReleaseStateMachine next)
         {
             ServedTable[] existing = await decisions.CatchUpOnRingsAsync(table, deadline);
-            if (!next.IsStaged && ObjectionToStaging(table) is { } objection)
-                throw objection.ToException();
-            next.SetPlan(table.Name, plan, existing.Append(table).Max(static one => one.Group.Reader.Revision) + room);
-            room = (room * 2) + 1024;
+            if (!next.IsStaged && CheckCanStage(table) is { } error)
+                throw error.ToException();
+            next.SetPlan(table.Name, plan, existing.Append(table).Max(static member => member.Group.Reader.Revision) + headroom);
+            headroom = (headroom * 2) + 1024;
         }
     }
 
@@ -217,8 +224,9 @@ internal sealed class ReleaseOperations(
     private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
         await decisions.RecoverAsync(table, deadline);
-        return staged.DecisionOf(table) is { Phase: ReleasePhase.Idle } known && known.Planned > table.First && known.Plan.Equals(plan)
-            ? known
+        return staged.GetDecision(table) is { Phase: ReleasePhase.Idle } current && current.Planned > table.FirstRevision
+            && current.Plan.Equals(plan)
+            ? current
             : null;
     }
 
@@ -233,27 +241,27 @@ internal sealed class ReleaseOperations(
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =
-            await gate.ConfirmAsync(gate.GetWritable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
+            await gate.ConfirmLeaseAsync(gate.GetWritable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
         if (outcome.Failure != GroupFailure.DiskFull)
-            return outcome.Result is TxnResult written ? (written.Revision, false) : throw Failures.Proposal(outcome, deadline);
+            return outcome.Result is TxnResult result ? (result.Revision, false) : throw RaftErrors.FromProposal(outcome, deadline);
         await draft.Group.BarrierBeforeWriteAsync(deadline);
         return (draft.Group.Reader.Revision, true);
     }
 
-    private static string AuditDetail(ReleaseEvent? step, Decision decision) => step switch
+    private static string FormatAuditDetail(ReleaseEvent? step, Decision decision) => step switch
     {
         null => "no change",
         { Kind: ReleaseEvent.Types.Kind.Lifted } => "hotfix lifted",
         { Kind: ReleaseEvent.Types.Kind.Hotfixed } => $"hotfix {decision.Mark}",
-        { Kind: ReleaseEvent.Types.Kind.Started } when decision.Find(step.Release)!.Overridden.Count > 0 =>
+        { Kind: ReleaseEvent.Types.Kind.Started } when decision.FindRelease(step.Release)!.Overridden.Count > 0 =>
             $"release {step.Release}, ring {step.Ring}, guards overridden",
-        { Kind: ReleaseEvent.Types.Kind.Started } when decision.Find(step.Release)!.IsInsisted =>
+        { Kind: ReleaseEvent.Types.Kind.Started } when decision.FindRelease(step.Release)!.IsInsisted =>
             $"release {step.Release}, ring {step.Ring}, repeats a failed release",
         { Ring: "" } => $"release {step.Release}",
         _ => $"release {step.Release}, ring {step.Ring}",
     };
 
-    private static void ThrowIfMovedOn(ReleaseStepRequest request, Decision decision)
+    private static void ThrowIfOutdated(ReleaseStepRequest request, Decision decision)
     {
         if ((request.Release != 0 && request.Release != decision.Release) || (request.Ring.Length > 0 && request.Ring != decision.Ring))
             throw Conflict(
@@ -261,7 +269,7 @@ internal sealed class ReleaseOperations(
                     + $"see `regatta release status {decision.Table}`");
     }
 
-    private ServerError? ObjectionToStaging(ServedTable table) =>
+    private ServerError? CheckCanStage(ServedTable table) =>
         table.IsReadOnly ? ServerError.Precondition(
             $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first")
         : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
@@ -273,18 +281,18 @@ internal sealed class ReleaseOperations(
                 + $"delete it first with `regatta table delete {draft.Name}`")
         : null;
 
-    private Actor ActorOf(Call call) => new(access.NameOf(call), call.Message, time.GetUtcNow());
+    private ReleaseStepAuthor ActorOf(Call call) => new(access.GetCallerName(call), call.CommitMessage, time.GetUtcNow());
 
-    private Task<ReleaseStatus> StepAsync(Call call, ReleaseStepRequest request, Action<NextDecision> step) =>
-        DecideAsync(call, request.Table, request, (_, next, _) =>
+    private Task<ReleaseStatus> StepAsync(Call call, ReleaseStepRequest request, Action<ReleaseStateMachine> step) =>
+        CommitStepAsync(call, request.Table, request, (_, next, _) =>
         {
-            ThrowIfMovedOn(request, next.Decision);
+            ThrowIfOutdated(request, next.Decision);
             step(next);
             return Task.CompletedTask;
         });
 
-    private Task<ReleaseStatus> DecideAsync(
-        Call call, string name, IMessage request, Func<ServedTable, NextDecision, CallDeadline, Task> step)
+    private Task<ReleaseStatus> CommitStepAsync(
+        Call call, string name, IMessage request, Func<ServedTable, ReleaseStateMachine, CallDeadline, Task> step)
     {
         if (request is HotfixRequest hotfix)
             access.AuthorizeHotfix(call, hotfix);
@@ -292,29 +300,29 @@ internal sealed class ReleaseOperations(
             access.AuthorizeStep(call, name);
         return router.RunAsync(call, name, request, async (table, deadline) =>
         {
-            Actor actor = ActorOf(call) with { SeesValues = access.SeesValues(call, name) };
-            Decision decision = await decisions.CommitAsync(table, actor, TakeAsync, deadline);
-            await rings.CompleteAsync(table, decision, deadline);
+            ReleaseStepAuthor actor = ActorOf(call) with { CanReadValues = access.CanReadValues(call, name) };
+            Decision decision = await decisions.CommitAsync(table, actor, ApplyStepAsync, deadline);
+            await rings.UpdateAllAsync(table, decision, deadline);
             if (request is HotfixRequest or RollbackRequest)
-                await restores.FenceAsync(table, deadline);
-            return access.Redact(call, queries.StatusOf(table, decision));
+                await restores.AbortRunningRestoreAsync(table, deadline);
+            return access.Redact(call, queries.GetStatus(table, decision));
 
-            async Task TakeAsync(NextDecision next)
+            async Task ApplyStepAsync(ReleaseStateMachine next)
             {
                 await step(table, next, deadline);
                 // Set the audit detail before the commit, so that it is logged even if the commit's outcome is unknown.
-                call.AuditDetail = AuditDetail(next.Events.FirstOrDefault(), next.Decision);
+                call.AuditDetail = FormatAuditDetail(next.NewEvents.FirstOrDefault(), next.Decision);
             }
         });
     }
 
     /// <summary>
-    /// Waits for <see cref="RingTables"/>, possibly on another node, to finish creating or deleting the draft and ring tables.
+    /// Waits for <see cref="RingTableReconciler"/>, possibly on another node, to finish creating or deleting the draft and ring tables.
     /// </summary>
-    private async Task WaitAsync(Func<bool> isDone, ServedTable table, CallDeadline deadline)
+    private async Task WaitForTablesAsync(Func<bool> isDone, ServedTable table, CallDeadline deadline)
     {
-        if (!await staged.TryUntilAsync(table.Name, IsDone, time, deadline.Token))
-            throw deadline.Expired(
+        if (!await staged.TryWaitUntilAsync(table.Name, IsDone, time, deadline.Token))
+            throw deadline.ExpiredError(
                 "the change was accepted, and continues in the background; "
                     + $"see `regatta release status {table.Name}`", WriteOutcome.Applied);
 

@@ -15,27 +15,27 @@ namespace Regatta.Server.Releases;
 /// from this site's copy. Thread-safe.
 /// </summary>
 internal sealed class ReleaseQueries(
-    ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts, SiteReports reports,
-    SitePlacements placements, CallDeadlines deadlines, TimeProvider time)
+    ReleaseAuthorizer access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts,
+    SiteHealthQueries reports, SitePlacements placements, CallDeadlinePool deadlines, TimeProvider time)
 {
     private const int PageBytes = 1 << 20;
 
     // Callers who may not release take turns among themselves, so that their dry runs cannot delay a release.
-    private readonly DraftComparison _readersDrafts = drafts.Separate();
+    private readonly DraftComparison _unprivilegedComparison = drafts.CreateIndependent();
 
-    public async Task<ReleaseStatus> StatusAsync(Call call, string name)
+    public async Task<ReleaseStatus> GetStatusAsync(Call call, string name)
     {
         access.AuthorizeStatus(call, name);
         using CallDeadline deadline = deadlines.Start(call);
         ServedTable table = await OpenAsync(name, deadline);
         await reports.FetchAsync(call.Cancellation);
-        return access.Redact(call, StatusOf(table, staged.DecisionOf(table) ?? throw StagedTables.NotStaged(name).ToException()));
+        return access.Redact(call, GetStatus(table, staged.GetDecision(table) ?? throw StagedTables.NotStagedError(name).ToException()));
     }
 
-    public ReleaseStatus StatusOf(ServedTable table, Decision decision)
+    public ReleaseStatus GetStatus(ServedTable table, Decision decision)
     {
         bool awaitsRecovery = decision.Release != 0 && decision.NeedsRecovery(table.Group.Reader);
-        IReadOnlyList<SiteReport> sites = reports.LocalWithPositions().Sites;
+        IReadOnlyList<SiteReport> sites = reports.ListWithPositions().Sites;
         return new ReleaseStatus
         {
             Table = table.Name,
@@ -46,7 +46,10 @@ internal sealed class ReleaseQueries(
             Release = decision.Release,
             Ring = awaitsRecovery ? "" : decision.Ring,
             Judgement = awaitsRecovery ? null : decision.Judgement,
-            Rings = { decision.Rings.Select(ring => RingSites.StatusOf(decision, ring, sites, placements.SitesWith(table.Name))) },
+            Rings =
+            {
+                decision.Rings.Select(ring => RingSites.GetStatus(decision, ring, sites, placements.SitesAllowedToStore(table.Name))),
+            },
             BakeMs = decision.Ring.Length > 0 ? (ulong)decision.BakeTime().TotalMilliseconds : 0,
             DeadlineMs = decision.DeadlineMs,
             IsStuck = awaitsRecovery || decision.Phase == ReleasePhase.Interrupted || decision.IsOverdue(time.GetUtcNow()),
@@ -54,7 +57,7 @@ internal sealed class ReleaseQueries(
             Releases = { decision.Releases },
             Hotfixes = { decision.Hotfixes },
             Log = { decision.Log },
-            Webhook = WebhookQueue.StatusOf(decision),
+            Webhook = WebhookQueue.GetStatus(decision),
         };
     }
 
@@ -64,28 +67,28 @@ internal sealed class ReleaseQueries(
         // Compute previews at the leader site. A user reviews the diff before starting a release or a rollback, so it must not be based on
         // stale data.
         if (!request.HasRelease)
-            return await router.RunAsync(call, request.Table, request, (_, routed) => DiffHereAsync(call, request, routed));
+            return await router.RunAsync(call, request.Table, request, (_, routed) => DiffLocallyAsync(call, request, routed));
         using CallDeadline deadline = deadlines.Start(call);
-        return await DiffHereAsync(call, request, deadline);
+        return await DiffLocallyAsync(call, request, deadline);
     }
 
     public DraftReview Review(StagedView table, Decision decision, DraftChanges draft) =>
-        new(table, decision, draft, reports.LocalWithPositions().Sites, placements.SitesWith(decision.Table));
+        new(table, decision, draft, reports.ListWithPositions().Sites, placements.SitesAllowedToStore(decision.Table));
 
-    private async Task<ReleaseDiff> DiffHereAsync(Call call, ReleaseDiffRequest request, CallDeadline deadline)
+    private async Task<ReleaseDiff> DiffLocallyAsync(Call call, ReleaseDiffRequest request, CallDeadline deadline)
     {
-        using StagedView view = StagedTables.Open(await OpenAsync(request.Table, deadline));
-        Decision decision = view.ReadDecision() ?? throw StagedTables.NotStaged(request.Table).ToException();
+        using StagedView view = StagedTables.OpenView(await OpenAsync(request.Table, deadline));
+        Decision decision = view.ReadDecision() ?? throw StagedTables.NotStagedError(request.Table).ToException();
         if (request.HasRollbackTo)
         {
-            (long target, List<ValueChange> changes) = ContentChanges.OfRollback(view, decision, request.RollbackTo);
-            return new ReleaseDiff(Page(changes, request)) { RollbackTo = target };
+            (long target, List<ValueChange> changes) = ContentChanges.ForRollback(view, decision, request.RollbackTo);
+            return new ReleaseDiff(ToPage(changes, request)) { RollbackTo = target };
         }
 
         if (request.HasRelease)
         {
-            return decision.Find(request.Release) is not null
-                ? Page(view.ReadChanges(request.Release), request)
+            return decision.FindRelease(request.Release) is not null
+                ? ToPage(view.ReadChanges(request.Release), request)
                 : throw ServerError.NotFound(
                     $"release {request.Release} does not exist, or is no longer kept; "
                     + $"`regatta release log {decision.Table}` shows recent releases").ToException();
@@ -93,27 +96,27 @@ internal sealed class ReleaseQueries(
 
         try
         {
-            DraftComparison comparison = access.MayRelease(call, request.Table) ? drafts : _readersDrafts;
+            DraftComparison comparison = access.CanRelease(call, request.Table) ? drafts : _unprivilegedComparison;
             DraftChanges draft = await comparison.CompareAsync(view, decision, deadline);
-            ReleaseDiff page = Page(draft.Changes, request);
+            ReleaseDiff page = ToPage(draft.Changes, request);
             page.DraftRevision = draft.Revision;
-            page.Violations.AddRange(draft.Violations);
+            page.Violations.AddRange(draft.GuardViolations);
             DraftReview review = Review(view, decision, draft);
-            page.Warnings.AddRange(review.Warnings());
-            page.RepeatedFailure = review.Failed.Repeated ?? "";
+            page.Warnings.AddRange(review.GetWarnings());
+            page.RepeatedFailure = review.PastFailures.RepeatMessage ?? "";
             foreach (ValueChange change in page.Changes)
-                change.HasFailed = review.Failed.Keys.Contains(change.Key);
+                change.HasFailed = review.PastFailures.Keys.Contains(change.Key);
             return page;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired("the draft could not be compared in time; set a later deadline");
+            throw deadline.ExpiredError("the draft could not be compared in time; set a later deadline");
         }
     }
 
-    private static ReleaseDiff Page(IReadOnlyList<ValueChange> changes, ReleaseDiffRequest request)
+    private static ReleaseDiff ToPage(IReadOnlyList<ValueChange> changes, ReleaseDiffRequest request)
     {
-        ReleaseDiff page = new() { Counts = changes.Counts() };
+        ReleaseDiff page = new() { Counts = changes.CountChanges() };
         long bytes = 0;
         foreach (ValueChange change in changes.SkipWhile(change => change.Key.Span.SequenceCompareTo(request.AfterKey.Span) <= 0))
         {
@@ -130,7 +133,7 @@ internal sealed class ReleaseQueries(
     private async Task<ServedTable> OpenAsync(string name, CallDeadline deadline)
     {
         ServedTable table = served.Get(ByteString.CopyFromUtf8(name));
-        await table.Group.BarrierAsync(deadline);
+        await table.Group.ReadBarrierOrThrowAsync(deadline);
         return table;
     }
 }

@@ -9,11 +9,12 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Runs an authorized call of the Releases service at the leader site, forwarding it if necessary. Thread-safe.</summary>
 internal sealed class ReleaseRouter(
-    Router router, IForwarder leaderSite, Sessions sessions, ServedTables served, StagedTables staged, RingUpdates rings, TimeProvider time)
+    LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, SessionConsistency sessions, ServedTables served, StagedTables staged,
+    RingTableUpdater rings, TimeProvider time)
 {
     // After forwarding a call, a follower site waits this long for the resulting change to be replicated back. A timeout is not an error,
     // because the leader site has already committed the change.
-    private static readonly TimeSpan ArrivalWait = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan ReplicationTimeout = TimeSpan.FromSeconds(5);
 
     /// <summary>Runs a release operation on the named table at the leader site, forwarding it there if necessary.</summary>
     /// <param name="request">The request to forward if this is a follower site.</param>
@@ -22,13 +23,13 @@ internal sealed class ReleaseRouter(
         where T : IMessage
     {
         ByteString table = ByteString.CopyFromUtf8(name);
-        Validation.ThrowIfEmpty(table);
+        RequestValidation.ThrowIfEmpty(table);
         // If another site forwarded the call, use its session token to check that its history of the table matches ours.
         if (call.IsFromSite)
             await sessions.BeginAsync(call, table);
-        return await router.RunAsync(call, table, HereAsync, ThereAsync);
+        return await router.RunAsync(call, table, RunLocallyAsync, ForwardAsync);
 
-        async ValueTask<T> HereAsync(CallDeadline deadline)
+        async ValueTask<T> RunLocallyAsync(CallDeadline deadline)
         {
             try
             {
@@ -36,20 +37,20 @@ internal sealed class ReleaseRouter(
             }
             catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
             {
-                throw Failures.GivenUp(deadline);
+                throw RaftErrors.ExpiredBeforeWrite(deadline);
             }
         }
 
-        async Task<T> ThereAsync(CallDeadline deadline)
+        async Task<T> ForwardAsync(CallDeadline deadline)
         {
             ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
             if (forwarded.IsToGoRegatta)
                 throw ServerError.Precondition(
                     "the leader site runs Go Regatta, which does not support staged releases; "
                     + "to use them, first make this site the leader site with `regatta site promote`").ToException();
-            IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);
-            using TimeLimit limit = new(ArrivalWait, time, deadline.Token);
-            await staged.TryUntilAsync(name, () => Shows(name, reply), time, limit.Token);
+            IMessage reply = await leaderSite.ForwardReleaseCallAsync(forwarded, request, deadline);
+            using TimeLimit limit = new(ReplicationTimeout, time, deadline.Token);
+            await staged.TryWaitUntilAsync(name, () => IsReplicated(name, reply), time, limit.Token);
             return (T)reply;
         }
     }
@@ -57,16 +58,16 @@ internal sealed class ReleaseRouter(
     /// <summary>
     /// Whether the effects of a forwarded release command have been replicated to this node, given the leader site's reply to it.
     /// </summary>
-    private bool Shows(string name, IMessage reply)
+    private bool IsReplicated(string name, IMessage reply)
     {
         try
         {
             ServedTable? table = served.Snapshot.Find(name);
             return reply switch
             {
-                ReleaseStatus status => table is not null && staged.DecisionOf(table) is { } decision && decision.Mark >= status.Revision
-                    && decision.Rings.All(ring => rings.Agrees(table, decision, ring))
-                    && served.Snapshot.Find(StagedName.DraftOf(name)) is not { HasArrived: false },
+                ReleaseStatus status => table is not null && staged.GetDecision(table) is { } decision && decision.Mark >= status.Revision
+                    && decision.Rings.All(ring => rings.IsUpToDate(table, decision, ring))
+                    && served.Snapshot.Find(StagedTableNames.DraftOf(name)) is not { IsInitialSyncDone: false },
                 RemoveReleasesResponse => table is not { Group.Reader.Staging.IsStaged: true },
                 _ => true,
             };

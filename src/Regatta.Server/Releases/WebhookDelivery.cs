@@ -16,15 +16,15 @@ namespace Regatta.Server.Releases;
 /// updates of the release state, so their commits never conflict.
 /// </remarks>
 internal sealed class WebhookDelivery(
-    ServedTable table, StagedTables staged, Decisions decisions, ReleaseQueries queries, WebhookClient client, CallDeadlines deadlines,
-    TimeProvider time) : IAsyncDisposable
+    ServedTable table, StagedTables staged, ReleaseStateCommitter decisions, ReleaseQueries queries, WebhookClient client,
+    CallDeadlinePool deadlines, TimeProvider time) : IAsyncDisposable
 {
     private static readonly TimeSpan CommitTimeout = TimeSpan.FromSeconds(5);
 
-    private readonly CancellationTokenSource _ending = new();
-    private readonly RetryGate _retries = new(new Backoff(TimeSpan.FromSeconds(1), TimeSpan.FromMinutes(1), Random.Shared));
-    private (Decision From, Task<WebhookCursor> Sending)? _attempt;
-    private long _attemptedPlan;
+    private readonly CancellationTokenSource _cancellation = new();
+    private readonly RetryGate _retryGate = new(new Backoff(TimeSpan.FromSeconds(1), TimeSpan.FromMinutes(1), Random.Shared));
+    private (Decision Initial, Task<WebhookCursor> Sending)? _inFlightDelivery;
+    private long _attemptedPlanRevision;
 
     /// <summary>
     /// Commits the result of the last delivery, and starts the next if one is due. Does not wait for the webhook's response.
@@ -32,63 +32,64 @@ internal sealed class WebhookDelivery(
     /// <exception cref="ServerException">A result could not be committed. The next call tries again.</exception>
     public async Task StepAsync(CancellationToken stopping)
     {
-        if (staged.DecisionOf(table) is not { } decision || RingTables.IsBeingRemoved(table, decision))
+        if (staged.GetDecision(table) is not { } decision || RingTableReconciler.IsBeingRemoved(table, decision))
             return;
-        if (_attempt is ({ } from, { IsCompleted: true } sending))
+        if (_inFlightDelivery is ({ } initial, { IsCompleted: true } sending))
         {
             WebhookCursor cursor = await sending;
-            if (Continues(decision, from) && !cursor.Equals(from.Webhook))
+            if (CanRecordResult(decision, initial) && !cursor.Equals(initial.Webhook))
             {
                 if (AreRingsBeingCopied(decision))
                     return;
-                decision = await CommitAsync(from, cursor, stopping);
+                decision = await CommitAsync(initial, cursor, stopping);
             }
 
             if (cursor.Problem.Length == 0)
-                _retries.RecordSuccess();
+                _retryGate.RecordSuccess();
             else
-                _retries.RecordFailure(time);
-            (_attempt, _attemptedPlan) = (null, from.Planned);
+                _retryGate.RecordFailure(time);
+            (_inFlightDelivery, _attemptedPlanRevision) = (null, initial.Planned);
         }
 
         // Skip the backoff if the plan has changed, because the new plan might correct the URL.
-        bool isDue = _attemptedPlan != decision.Planned || _retries.IsOpen(time);
-        if (_attempt is null && isDue && WebhookQueue.Pending(decision).Any())
-            _attempt = (decision, Task.Run(() => client.SendAsync(decision, _ending.Token), CancellationToken.None));
+        bool isDue = _attemptedPlanRevision != decision.Planned || _retryGate.CanRetry(time);
+        if (_inFlightDelivery is null && isDue && WebhookQueue.Pending(decision).Any())
+            _inFlightDelivery = (decision, Task.Run(() => client.SendAsync(decision, _cancellation.Token), CancellationToken.None));
     }
 
     public async ValueTask DisposeAsync()
     {
-        await _ending.CancelAsync();
-        await (_attempt?.Sending ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        _ending.Dispose();
+        await _cancellation.CancelAsync();
+        await (_inFlightDelivery?.Sending ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _cancellation.Dispose();
     }
 
     /// <summary>
     /// Whether the result of a delivery can still be recorded. Returns false if the stored delivery progress has changed since the delivery
     /// began, or if staged releases were turned off and on again, which starts a new release log.
     /// </summary>
-    /// <param name="from">The release state at the start of the delivery.</param>
-    private bool Continues(Decision decision, Decision from) =>
-        from.Webhook.Equals(decision.Webhook) && from.Mark >= table.Group.Reader.Staging.Since;
+    /// <param name="initial">The release state at the start of the delivery.</param>
+    private bool CanRecordResult(Decision decision, Decision initial) =>
+        initial.Webhook.Equals(decision.Webhook) && initial.Mark >= table.Group.Reader.Staging.StagedSinceRevision;
 
     /// <summary>Whether some sites are still fetching their ring's copy of the table after the first <c>release init</c>.</summary>
     /// <remarks>
     /// Until that copy arrives, their clients watch the staged table itself, and a write to it would end those watches. Saving the result
     /// of a delivery is such a write, so it must wait. See docs/design/decisions/0051.
     /// </remarks>
-    private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.Since
-        && queries.StatusOf(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static one => !one.IsCurrent && !one.IsSilent);
+    private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.StagedSinceRevision
+        && queries.GetStatus(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static site => !site.IsCurrent
+            && !site.IsSilent);
 
-    private async Task<Decision> CommitAsync(Decision from, WebhookCursor cursor, CancellationToken stopping)
+    private async Task<Decision> CommitAsync(Decision initial, WebhookCursor cursor, CancellationToken stopping)
     {
         using TimeLimit limit = new(CommitTimeout, time, stopping);
         using CallDeadline deadline = deadlines.StartUnlimited(limit.Token);
-        return await decisions.CommitAsync(table, new Actor(Name: null, "", time.GetUtcNow()), RecordAsync, deadline);
+        return await decisions.CommitAsync(table, new ReleaseStepAuthor(Name: null, "", time.GetUtcNow()), RecordAsync, deadline);
 
-        Task RecordAsync(NextDecision next)
+        Task RecordAsync(ReleaseStateMachine next)
         {
-            if (Continues(next.Decision, from))
+            if (CanRecordResult(next.Decision, initial))
                 next.Decision.Webhook = cursor;
             return Task.CompletedTask;
         }

@@ -21,13 +21,13 @@ internal sealed class EpochConflicts(SiteLeadership leadership, TimeProvider tim
     public long RivalEpoch => Current?.RivalEpoch ?? 0;
 
     private Conflict? Current =>
-        _latest is { } latest && leadership.Leads && latest.Epoch == leadership.Latest && time.GetElapsedTime(latest.At) < Ttl
+        _latest is { } latest && leadership.IsLeaderSite && latest.Epoch == leadership.LatestEpoch && time.GetElapsedTime(latest.At) < Ttl
             ? latest
             : null;
 
     /// <param name="rivalEpoch">Must come from a trusted site.</param>
     public void Record(string message, long rivalEpoch = 0) =>
-        _latest = new Conflict(message, Math.Max(rivalEpoch, RivalEpoch), leadership.Latest, time.GetTimestamp());
+        _latest = new Conflict(message, Math.Max(rivalEpoch, RivalEpoch), leadership.LatestEpoch, time.GetTimestamp());
 
     private sealed record Conflict(string Message, long RivalEpoch, SiteEpoch Epoch, long At);
 }

@@ -140,7 +140,7 @@ internal sealed record RecoveryState
         if (!site.ClaimsLeadership)
         {
             // Disks from before this site's own promotion or handover look like a follower site's, until it pulls that epoch again.
-            bool mightWrite = site.Latest.Site == site.Site || (facts.IsCopy && (!facts.HasLiveLeaderSite || facts.IsHandingOver));
+            bool mightWrite = site.LatestEpoch.Site == site.SiteId || (facts.IsCopy && (!facts.HasLiveLeaderSite || facts.IsHandingOver));
             return mightWrite ? this : this with { StartupBlock = null };
         }
 
@@ -158,7 +158,7 @@ internal sealed record RecoveryState
         { Refusal: { } refusal } => refusal,
         { SilentSites.Count: > 0, HasTimedOut: false } => new AskingSites(facts.SilentSites),
         // A rebuilt site expects to lack writes, and catches up.
-        { SitesAhead.Count: > 0, Site.Leads: true } => new NewerDataElsewhere(facts.SitesAhead),
+        { SitesAhead.Count: > 0, Site.IsLeaderSite: true } => new NewerDataElsewhere(facts.SitesAhead),
         { PeerKnowsNewerData: true } => new PeerHoldsWrites(),
         _ => null,
     };
@@ -185,47 +185,47 @@ internal sealed record RecoveryState
     /// <param name="rival">The highest epoch that a witness or a table has seen.</param>
     public bool MustYield(SiteState site, SiteEpoch rival) => Cause switch
     {
-        RecoveryCause.RebuiltSite => site.Role != SiteRole.Recovered || (rival > site.Latest && rival.Site != site.Site),
+        RecoveryCause.RebuiltSite => site.Role != SiteRole.Recovered || (rival > site.LatestEpoch && rival.Site != site.SiteId),
         // It has not caught up, because this site was thought to lead.
-        RecoveryCause.Repromotion => !site.Leads,
+        RecoveryCause.Repromotion => !site.IsLeaderSite,
         _ => false,
     };
 
     /// <param name="maxUsed">The highest epoch number that a table, a witness or a conflicting site might have.</param>
     public SiteEpoch ChooseEpoch(SiteState site, long maxUsed, DateTimeOffset now)
     {
-        long next = Math.Max(site.Latest.Number, maxUsed) + 1;
+        long next = Math.Max(site.LatestEpoch.Number, maxUsed) + 1;
         long number = Cause switch
         {
             RecoveryCause.GoTakeover => 1,
             RecoveryCause.RebuiltSite => next,
             // The seconds since 2026, so that an operator's promotion also outranks those that this site has never heard of.
-            _ => Math.Max(next, Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, MaxClockEpoch)),
+            _ => Math.Max(next, Math.Min(RevisionClock.At(now) / RevisionClock.RevisionsPerSecond, MaxClockEpoch)),
         };
-        return new SiteEpoch(number, site.Site, By: site.Site);
+        return new SiteEpoch(number, site.SiteId, PromotedBy: site.SiteId);
     }
 
-    public TableMarker MarkerFor(SiteState site, TableProgress table)
+    public TableMarker MarkerFor(SiteState site, TableEpochState table)
     {
         // On old disks, a marker would fork a history that has one already, and hide that other sites are ahead.
         if (StartupBlock is not null && Phase != RecoveryPhase.CommitFloors)
             return TableMarker.None;
-        if (!site.MustBegin(table))
-            return site.Leads && TableBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
+        if (!site.MustEnterEpoch(table))
+            return site.IsLeaderSite && TableBlock(site, table) is AwaitingBreak ? TableMarker.Break : TableMarker.None;
         // A new table might look unused only because its writes were lost.
-        bool mightLackWrites = site.IsNew(table) ? table.PredatesRecovery : site.Own.IsForced;
+        bool mightLackWrites = site.IsNewInEpoch(table) ? table.PredatesRecovery : site.AppliedEpoch.IsForced;
         return mightLackWrites ? TableMarker.EpochAndBreak : TableMarker.Epoch;
     }
 
     /// <summary>Why this node accepts no writes at all, or null.</summary>
     /// <param name="hasLease">Whether the witnesses currently confirm this site's epoch. True if there are none.</param>
     public WriteBlockReason? SiteBlock(SiteState site, bool hasLease, bool hasMissedWitnesses) =>
-        !site.Leads ? new NotLeaderSite()
+        !site.IsLeaderSite ? new NotLeaderSite()
         : StartupBlock ?? (hasMissedWitnesses ? new MissedWitnesses() : hasLease ? null : new NoLease());
 
     /// <summary>Why one table of the leader site accepts no writes, or null. It checks its epoch again when it applies a write.</summary>
-    public static WriteBlockReason? TableBlock(SiteState site, TableProgress table) =>
-        !site.HasBegun(table) ? new AwaitingEpoch(site.IsNew(table))
+    public static WriteBlockReason? TableBlock(SiteState site, TableEpochState table) =>
+        !site.HasEnteredEpoch(table) ? new AwaitingEpoch(site.IsNewInEpoch(table))
         : table.LastBreak < table.BreakFloor ? new AwaitingBreak()
         : null;
 }

@@ -16,54 +16,54 @@ namespace Regatta.Server.Sites;
 /// calling site only by its certificate.
 /// </remarks>
 internal sealed class SitePlacements(
-    AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
+    AccessPolicyCache control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
 {
     // The maximum number of nodes that a site can register if it lacks the right to be promoted. Leaves room for the records of replaced
     // nodes.
-    private const int MostRecords = 32;
+    private const int MaxNodesPerSite = 32;
 
-    private volatile Index _index = new([]);
+    private volatile NodeIndex _nodeIndex = new([]);
 
-    /// <summary>This site's identity, as other sites see it.</summary>
-    public Caller Own => rights.Own ?? Caller.OfSiteName(options.ClusterName);
+    public Caller LocalIdentity => rights.LocalIdentity ?? Caller.FromSiteName(options.ClusterName);
 
     /// <summary>
     /// The tables that this site is allowed to store whenever it is a follower site. Null if it is allowed to store all tables.
     /// </summary>
-    public Placement? OwnAsFollower => control.Policy.LimitOf(Own);
+    public Placement? PlacementAsFollower => control.Policy.FindPlacement(LocalIdentity);
 
     public static Caller IdentityOf(SiteNodeRecord node) =>
-        node.Who is null ? Caller.OfSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
+        node.Who is null ? Caller.FromSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
 
     /// <summary>
     /// Returns the tables that this site is allowed to store, according to the given view of the catalogue. Null means all tables, and is
     /// always the result at the leader site.
     /// </summary>
-    public Placement? OwnIn(ITableView view) =>
+    public Placement? ReadLocalPlacement(ITableView view) =>
         leadership.Role is SiteRole.Leader or SiteRole.Recovered || AccessRecords.ReadPlacements(view).IsEmpty
             ? null
-            : AccessRecords.Read(view).LimitOf(Own);
+            : AccessRecords.Read(view).FindPlacement(LocalIdentity);
 
-    /// <summary>Returns a function that maps a site's name to its identity.</summary>
-    public Func<string, Caller> Identities()
+    public Func<string, Caller> CreateIdentityLookup()
     {
-        ILookup<string, SiteNodeRecord> known = Current().ByName;
-        return name => name == options.ClusterName ? Own : known[name].Select(IdentityOf).FirstOrDefault() ?? Caller.OfSiteName(name);
+        ILookup<string, SiteNodeRecord> byName = GetIndex().ByName;
+        return name => name == options.ClusterName
+            ? LocalIdentity
+            : byName[name].Select(IdentityOf).FirstOrDefault() ?? Caller.FromSiteName(name);
     }
 
-    /// <summary>Returns a function that tells, given a site's name, whether that site is allowed to have the table.</summary>
-    public Func<string, bool> SitesWith(string table)
+    public Func<string, bool> SitesAllowedToStore(string table)
     {
         AccessPolicy policy = control.Policy;
-        if (policy.Placements.IsEmpty)
+        if (policy.PlacementsBySitePattern.IsEmpty)
             return static _ => true;
-        Func<string, Caller> identityOf = Identities();
-        return site => policy.MayHave(identityOf(site), table);
+        Func<string, Caller> identityOf = CreateIdentityLookup();
+        return site => policy.CanReplicate(identityOf(site), table);
     }
 
     /// <summary>Whether a site was removed with <c>regatta site forget</c>, either by name or, for an unnamed site, by id.</summary>
     public bool IsForgotten(Guid id, string name) =>
-        control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));
+        control.Policy is { PlacementsBySitePattern.IsEmpty: false } policy
+        && (policy.IsSiteForgotten(name) || policy.IsSiteForgotten(id.ToString("N")));
 
     /// <summary>
     /// Returns a predicate that tells whether the caller is allowed to send health reports for the site with a given id and name.
@@ -73,72 +73,75 @@ internal sealed class SitePlacements(
     /// right can report for a site that cannot be promoted, provided that the relay is allowed to store all of that site's tables. The
     /// relay also needs that site's signed consent, which is checked separately.
     /// </remarks>
-    public Func<Guid, string, bool> SitesBelow(Call call)
+    public Func<Guid, string, bool> ReportableSites(Call call)
     {
-        if (call.Site is not { } caller || IsTrusted(caller))
+        if (call.CallingSite is not { } caller || IsTrusted(caller))
             return static (_, _) => true;
-        (AccessPolicy policy, Index known, Func<string, Caller> identityOf) = (control.Policy, Current(), Identities());
+        (AccessPolicy policy, NodeIndex index, Func<string, Caller> identityOf) = (control.Policy, GetIndex(), CreateIdentityLookup());
         bool isRelay = IsRelay(caller);
-        Placement? limit = policy.LimitOf(caller);
-        return (id, name) => known.ById[id].Select(static node => node.SiteName).Append(name).All(IsBelow);
+        Placement? limit = policy.FindPlacement(caller);
+        return (id, name) => index.ById[id].Select(static node => node.SiteName).Append(name).All(MayReportFor);
 
-        bool IsBelow(string site) => IsOwnName(caller, site) || (isRelay && !IsTrusted(identityOf(site))
-            && (limit is null || (policy.LimitOf(identityOf(site)) is { } theirs && limit.Includes(theirs))));
+        bool MayReportFor(string site) => MayUseName(caller, site) || (isRelay && !IsTrusted(identityOf(site))
+            && (limit is null || (policy.FindPlacement(identityOf(site)) is { } siteLimit && limit.Includes(siteLimit))));
     }
 
     /// <summary>Whether the caller is allowed to register as the node that it claims to be.</summary>
     /// <exception cref="InvalidDataException">The claimed node's site id is malformed.</exception>
-    public bool MayClaim(Call call, SiteNode claimed)
+    public bool MayRegisterAs(Call call, SiteNode claimed)
     {
         (Guid id, string name) = (CommandMessages.Id(claimed.Site), claimed.SiteName);
-        if (!UntrustedText.IsName(name) || !UntrustedText.IsName(claimed.Address)
-            || IsForgotten(id, name) || !call.Sites.Skip(1).All(MayVouch))
+        if (!UntrustedText.IsSafeName(name) || !UntrustedText.IsSafeName(claimed.Address)
+            || IsForgotten(id, name) || !call.ForwardingPath.Skip(1).All(MayVouch))
             return false;
-        if (call.Sites is not [var first, ..] || IsTrusted(first))
+        if (call.ForwardingPath is not [var origin, ..] || IsTrusted(origin))
             return true;
-        Index known = Current();
-        return IsOwnName(first, name) && id != leadership.Site && known.ById[id].All(IsOwn)
-            && known.ByName[name].Count(node => IsAnother(node) && (first.HasName(name) || node.Who == first.Name)) < MostRecords
-            && (!SiteAddress.TryRead(claimed.Address, out Uri? address) || CertifiedAt(address).Where(IsAnother).All(IsOwn));
+        NodeIndex index = GetIndex();
+        return MayUseName(origin, name) && id != leadership.SiteId && index.ById[id].All(BelongsToCaller)
+            && index.ByName[name].Count(node => IsOtherNode(node) && (origin.HasName(name) || node.Who == origin.Name)) < MaxNodesPerSite
+            && (!SiteAddress.TryParse(claimed.Address, out Uri? address)
+                || CertifiedNodesAt(address).Where(IsOtherNode).All(BelongsToCaller));
 
-        bool IsOwn(SiteNodeRecord node) => IsOwnName(first, node.SiteName);
+        bool BelongsToCaller(SiteNodeRecord node) => MayUseName(origin, node.SiteName);
 
-        bool IsAnother(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
+        bool IsOtherNode(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
     }
 
     /// <summary>
     /// Whether a caller can act on behalf of the site with the given id. A caller with the right to be promoted always can. Any other
     /// caller must be allowed to use all the given site names, and every name that is registered for that id.
     /// </summary>
-    public bool SpeaksFor(Caller site, Guid id, string[] names) =>
-        IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
+    public bool MayActFor(Caller site, Guid id, string[] names) =>
+        IsTrusted(site) || GetIndex().ById[id].Select(static node => node.SiteName).Concat(names).All(name => MayUseName(site, name));
 
     /// <summary>Whether the caller can use the given site name. The names in its certificate are always allowed.</summary>
     /// <remarks>
     /// Any other name is refused in three cases: the caller is restricted to certain tables; a registered site has proved the requested
     /// name with a certificate; or a registered site has proved one of the caller's own names in that way.
     /// </remarks>
-    public bool IsOwnName(Caller site, string name) => site.HasName(name)
-        || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
+    public bool MayUseName(Caller site, string name) => site.HasName(name)
+        || (control.Policy.FindPlacement(site) is null
+            && !site.Groups.Append(site.Name).Append(name).Any(GetIndex().CertifiedNames.Contains));
 
-    public bool IsTrusted(Caller site) => rights.Objection(site) is null;
+    public bool IsTrusted(Caller site) => rights.GetLeadError(site) is null;
 
-    public bool IsRelay(Caller site) => control.Policy is var policy && (policy.IsOpen || policy.Grants(site, AccessRights.Forward));
+    public bool IsRelay(Caller site) =>
+        control.Policy is var policy && (policy.IsUnrestricted || policy.Grants(site, AccessRights.Forward));
 
-    private Index Current() => gossip.Listed() is var nodes && _index is var known && known.Nodes == nodes ? known : _index = new(nodes);
+    private NodeIndex GetIndex() =>
+        gossip.RegisteredNodes() is var nodes && _nodeIndex is var index && index.Nodes == nodes ? index : _nodeIndex = new(nodes);
 
-    private IEnumerable<SiteNodeRecord> CertifiedAt(Uri address)
+    private IEnumerable<SiteNodeRecord> CertifiedNodesAt(Uri address)
     {
         string text = address.GetLeftPart(UriPartial.Authority);
-        return gossip.Listed().Where(node => node.Who is not null && node.Address == text);
+        return gossip.RegisteredNodes().Where(node => node.Who is not null && node.Address == text);
     }
 
     /// <summary>Whether a relay is trusted to vouch for the identity of the site whose call it forwards.</summary>
-    private bool MayVouch(Caller relay) => control.Policy is var policy && policy.LimitOf(relay) is null
-        && policy.Objection(relay, RequiredAccess.OfSite(AccessRights.Forward)) is null;
+    private bool MayVouch(Caller relay) => control.Policy is var policy && policy.FindPlacement(relay) is null
+        && policy.CheckAccess(relay, RequiredAccess.ForSite(AccessRights.Forward)) is null;
 
-    /// <summary>A snapshot of the catalogue's node records for all sites, indexed by site name and site id.</summary>
-    private sealed record Index(ImmutableArray<SiteNodeRecord> Nodes)
+    private sealed record NodeIndex(ImmutableArray<SiteNodeRecord> Nodes)
     {
         public ILookup<string, SiteNodeRecord> ByName { get; } =
             Nodes.OrderBy(static node => node.ClaimedBy is not null).ToLookup(static node => node.SiteName);
@@ -146,7 +149,7 @@ internal sealed class SitePlacements(
         public ILookup<Guid, SiteNodeRecord> ById { get; } = Nodes.ToLookup(static node => node.Site);
 
         /// <summary>The site names that are confirmed by the certificate of one of the site's nodes.</summary>
-        public HashSet<string> Certified { get; } =
+        public HashSet<string> CertifiedNames { get; } =
         [
             .. Nodes.Where(static node => node.Who is not null && IdentityOf(node).HasName(node.SiteName))
                 .Select(static node => node.SiteName),

@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites;
 /// and the table says what is done. Thread-safe.
 /// </summary>
 internal sealed partial class TableMarkers(
-    SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, HistoryBreaks breaks, GroupLeaders leaders,
-    ServerOptions options, TimeProvider time, ILogger<TableMarkers> logger)
+    SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, HistoryBreakProposer breaks,
+    LeaderChangeNotifier leaders, ServerOptions options, TimeProvider time, ILogger<TableMarkers> logger)
 {
     private const int Parallelism = 8;
 
@@ -21,7 +21,7 @@ internal sealed partial class TableMarkers(
     private static readonly TimeSpan BreakRetryDelay = TimeSpan.FromMilliseconds(250);
 
     public Task RunAsync(CancellationToken stopping) =>
-        WorkLoop.RunAsync(ProposeMissingAsync, [served.Published, leaders.Changed, leadership.Changed], time, logger, stopping);
+        WorkLoop.RunAsync(ProposeMissingAsync, [served.TablesPublished, leaders.Changed, leadership.Changed], time, logger, stopping);
 
     /// <returns>The time until the next attempt.</returns>
     public async Task<TimeSpan> ProposeMissingAsync(CancellationToken cancellationToken)
@@ -31,10 +31,11 @@ internal sealed partial class TableMarkers(
         ParallelOptions parallel = new() { MaxDegreeOfParallelism = Parallelism, CancellationToken = cancellationToken };
         await Parallel.ForEachAsync(unmarked, parallel, (table, token) => ProposeAsync(site, table, token));
         if (unmarked.Length > 0)
-            return unmarked.All(leadership.HasBegun) ? BreakRetryDelay : EpochRetryDelay;
+            return unmarked.All(leadership.HasEnteredEpoch) ? BreakRetryDelay : EpochRetryDelay;
         // Installing a snapshot can take a table back to before its marker, and raises no signal.
-        bool mightMark = site.Own.By == site.Site || site.Own.Site == site.Site || (site.Leads && catalogue.RecoveryRevision > 0);
-        return mightMark ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan;
+        bool mightMark = site.AppliedEpoch.PromotedBy == site.SiteId || site.AppliedEpoch.Site == site.SiteId
+            || (site.IsLeaderSite && catalogue.RecoveryRevision > 0);
+        return mightMark ? ChangeWaiter.FallbackPollInterval : Timeout.InfiniteTimeSpan;
     }
 
     // Any node proposes a plain break, because the table's Raft leader might run 1.0.0-rc.1, which knows no floors.
@@ -51,17 +52,18 @@ internal sealed partial class TableMarkers(
         TableMarker marker = MarkerToPropose(site, table);
         if (marker == TableMarker.None)
             return;
-        long used = Math.Max(table.Group.Reader.Revision, table.First);
+        long used = Math.Max(table.Group.Reader.Revision, table.FirstRevision);
         (long revision, SiteEpoch epoch) = marker switch
         {
-            TableMarker.Break => (catalogue.BreakAbove(Math.Max(used, gate.ProgressOf(table).BreakFloor - 1)), default),
-            TableMarker.EpochAndBreak => (catalogue.BreakAbove(used + catalogue.Bump), site.Own),
+            TableMarker.Break => (catalogue.NextBreakRevision(Math.Max(used, gate.ProgressOf(table).BreakFloor - 1)), default),
+            TableMarker.EpochAndBreak => (catalogue.NextBreakRevision(used + catalogue.LastRevisionBump), site.AppliedEpoch),
             // A recreated table starts above the revisions of the deleted one.
-            _ => (table.HasArrived ? 0 : table.First, site.Own),
+            _ => (table.IsInitialSyncDone ? 0 : table.FirstRevision, site.AppliedEpoch),
         };
         ProposalOutcome outcome = revision > 0
             ? await breaks.ProposeAsync(
-                table.Name, table.Group, new BreakCommand(revision, epoch, table.Incarnation) { After = lastBreak }, cancellationToken)
+                table.Name, table.Group, new BreakCommand(revision, epoch, table.Incarnation) { PreviousBreakRevision = lastBreak },
+                cancellationToken)
             : await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), cancellationToken);
         if (outcome.Result is ReplicatedResult { IsApplied: true } && epoch.Number > 0)
             LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);

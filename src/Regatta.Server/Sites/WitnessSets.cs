@@ -15,19 +15,19 @@ internal static class WitnessSets
     /// <summary>Whether this witness set is older than the other. Compares the epochs first, then the versions.</summary>
     /// <exception cref="InvalidDataException">An epoch is malformed.</exception>
     public static bool IsOlderThan(this WitnessSet set, WitnessSet other) =>
-        (CommandMessages.Read(set.Epoch), set.Version).CompareTo((CommandMessages.Read(other.Epoch), other.Version)) < 0;
+        (CommandMessages.FromProto(set.Epoch), set.Version).CompareTo((CommandMessages.FromProto(other.Epoch), other.Version)) < 0;
 
     /// <summary>
     /// Whether a majority of the witness sites agrees. While the set is changing, a majority of the old set must agree too.
     /// </summary>
     public static bool HasMajority(this WitnessSet set, Func<Witness, bool> agrees) =>
-        (set.Sites.Count == 0 || IsMost(set.Sites, agrees)) && (set.Former.Count == 0 || IsMost(set.Former, agrees));
+        (set.Sites.Count == 0 || IsMajority(set.Sites, agrees)) && (set.Former.Count == 0 || IsMajority(set.Former, agrees));
 
     /// <summary>
     /// Whether a majority of a witness site's nodes agrees. Requiring a majority within each site ensures that any two quorums of sites
     /// have at least one node in common.
     /// </summary>
-    public static bool HasMajority(this Witness site, Func<ByteString, bool> agrees) => IsMost(site.Voters.Values, agrees);
+    public static bool HasMajority(this Witness site, Func<ByteString, bool> agrees) => IsMajority(site.Voters.Values, agrees);
 
-    private static bool IsMost<T>(ICollection<T> all, Func<T, bool> agrees) => 2 * all.Count(agrees) > all.Count;
+    private static bool IsMajority<T>(ICollection<T> voters, Func<T, bool> agrees) => 2 * voters.Count(agrees) > voters.Count;
 }

@@ -43,7 +43,7 @@ internal abstract record WriteBlockReason
         Recovering(RecoveryCause.RebuiltSite, var error) => "being promoted, because this site was recovered" + Suffix(error),
         Recovering(_, var error) => "holding writes until it has recorded a history break, because it has started from older data"
             + Suffix(error),
-        MissedWitnesses => $"holding writes, because {SiteLease.Missed}",
+        MissedWitnesses => $"holding writes, because {WitnessLease.MissedWitnessesMessage}",
         NoLease => "waiting for a majority of its witnesses (see `regatta status`)",
         AwaitingEpoch(IsNewTable: true) => "opening new tables",
         AwaitingEpoch => "waiting for the last writes of the former leader site; "
@@ -55,5 +55,5 @@ internal abstract record WriteBlockReason
     private static string Suffix(string? error) => error is null ? "" : $": {error}";
 
     private static string Override(IEnumerable<string> sites) =>
-        $"`regatta site promote --force --skip-sites {string.Join(',', sites.Select(UntrustedText.Argument))}`";
+        $"`regatta site promote --force --skip-sites {string.Join(',', sites.Select(UntrustedText.ShellArgument))}`";
 }

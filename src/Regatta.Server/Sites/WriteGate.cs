@@ -11,13 +11,13 @@ namespace Regatta.Server.Sites;
 /// Tells the data path whether it may write, by the rules of <see cref="RecoveryState"/>. Thread-safe. Admitting a write takes no lock
 /// and allocates nothing.
 /// </summary>
-internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalogue, SiteLease lease, TimeProvider time)
+internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalogue, WitnessLease lease, TimeProvider time)
 {
     private volatile RecoveryState _recovery = new();
 
     public RecoveryState Recovery => _recovery;
 
-    public bool IsLeaderSite => leadership.Leads;
+    public bool IsLeaderSite => leadership.IsLeaderSite;
 
     /// <summary>Whether this site leads, and this node has finished its startup check.</summary>
     public bool HasPassedStartup => _recovery.StartupBlock is null && IsLeaderSite;
@@ -63,7 +63,7 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
             leadership.Changed.Raise();
     }
 
-    public TableProgress ProgressOf(ServedTable table)
+    public TableEpochState ProgressOf(ServedTable table)
     {
         long? floor = catalogue.FindBreakFloor(table.Incarnation);
         return SiteLeadership.ProgressOf(table) with
@@ -80,10 +80,10 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     /// renewed in time, the outcome is unknown, because another site might have been promoted without the write.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    public async ValueTask<ProposalOutcome> ConfirmAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
+    public async ValueTask<ProposalOutcome> ConfirmLeaseAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
     {
         ProposalOutcome outcome = await proposal;
-        return outcome.Result is null or NotLeadingResult || await HoldsLeaseAsync(deadline)
+        return outcome.Result is null or NotLeaderSiteResult || await HoldsLeaseAsync(deadline)
             ? outcome
             : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease (its witnesses' permission to "
                 + "accept writes)");
@@ -100,7 +100,7 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
         ProposalOutcome outcome = await table.Group.ProposeAsync(
             new ReplicatedBatch(table.Incarnation, 0, [new DummyCommand()]), deadline.Token);
         if (outcome.Result is null)
-            throw Failures.Proposal(outcome, deadline);
+            throw RaftErrors.FromProposal(outcome, deadline);
     }
 
     private async ValueTask<bool> HoldsLeaseAsync(CallDeadline deadline)
@@ -109,20 +109,21 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
         {
             if (lease.IsValid)
                 return true;
-            await leadership.Changed.UntilAsync(() => lease.IsValid || !IsLeaderSite, time, deadline.Token);
+            await leadership.Changed.WaitUntilAsync(() => lease.IsValid || !IsLeaderSite, time, deadline.Token);
             return lease.IsValid && IsLeaderSite;
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
             // The client's write is already committed, so do not rethrow: the client would be told that nothing was written.
-            return e is TableClosedException && lease.WasValid;
+            return e is TableClosedException && lease.IsValidCached;
         }
     }
 
     private static ServerException ToException(WriteBlockReason reason, string subject) =>
         (reason is WriteBlockReason.NotLeaderSite or WriteBlockReason.AwaitingEpoch
             ? ServerError.NotLeaderSite
-            : ServerError.NotLeaderSite with { Message = $"{subject} is {reason.Describe()}; {Failures.NothingHappened}" }).ToException();
+            : ServerError.NotLeaderSite with { Message = $"{subject} is {reason.Describe()}; {RaftErrors.NotAppliedMessage}" })
+            .ToException();
 
     private WriteBlockReason? FindBlock(ServedTable table)
     {
@@ -132,5 +133,5 @@ internal sealed class WriteGate(SiteLeadership leadership, TableCatalogue catalo
     }
 
     private WriteBlockReason? FindSiteBlock(RecoveryState recovery, SiteState site) =>
-        recovery.SiteBlock(site, lease.Covers(site.Own), lease.HasMissedWitnesses);
+        recovery.SiteBlock(site, lease.IsValidFor(site.AppliedEpoch), lease.HasMissedWitnesses);
 }

@@ -11,7 +11,7 @@ internal static class DirectoryLock
     {
         try
         {
-            if (LockFile.TryAcquire(path) is { } held) return held;
+            if (LockFile.TryAcquire(path) is { } fileLock) return fileLock;
         }
         catch (UnauthorizedAccessException e)
         {
@@ -19,7 +19,7 @@ internal static class DirectoryLock
         }
 
         throw new StorageRefusedException(
-            $"{DurableFile.Parent(path)} is in use by {(LockFile.Holder(path) is { } id ? $"process {id}" : "another process")}: "
+            $"{DurableFile.Parent(path)} is in use by {(LockFile.ReadOwnerPid(path) is { } id ? $"process {id}" : "another process")}: "
                 + "one node at a time may use a data directory. Stop the other one or choose another directory.");
     }
 }

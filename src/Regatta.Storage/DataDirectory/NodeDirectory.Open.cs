@@ -8,7 +8,7 @@ namespace Regatta.Storage.DataDirectory;
 public sealed partial class NodeDirectory
 {
     /// <summary>Opens a node's directory, or creates it if it does not exist or is empty.</summary>
-    /// <param name="history">
+    /// <param name="historyId">
     /// The expected history id, which a leader site and all its follower sites share. If null, the stored id is used, or a new one is
     /// generated at the first start.
     /// </param>
@@ -16,40 +16,41 @@ public sealed partial class NodeDirectory
     /// <exception cref="StorageCorruptionException">
     /// <c>node.json</c> is damaged, or is missing although the directory holds data.
     /// </exception>
-    public static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? history) => Open(
+    public static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? historyId) => Open(
         path,
         role,
         nodeId,
-        history,
-        (role, nodeId) => new NodeIdentity(role, nodeId, history ?? Guid.NewGuid(), Guid.NewGuid(), NodeState.Member, []));
+        historyId,
+        (role, nodeId) => new NodeIdentity(role, nodeId, historyId ?? Guid.NewGuid(), Guid.NewGuid(), NodeState.Member, []));
 
-    private static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? history, Func<NodeRole, long, NodeIdentity> first)
+    private static NodeDirectory Open(
+        string path, NodeRole role, long nodeId, Guid? historyId, Func<NodeRole, long, NodeIdentity> createIdentity)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(nodeId, 1);
         string root = Path.GetFullPath(path);
         CreateRoot(root);
-        IDisposable held = Acquire(root);
+        IDisposable directoryLock = AcquireLock(root);
         try
         {
             DeleteOutdatedMirrors(root);
             NodeIdentity? stored = ReadIdentity(root);
-            NodeIdentity identity = stored ?? FirstStart(root, first(role, nodeId));
-            Verify(root, identity, role, nodeId, history);
-            var directory = new NodeDirectory(root, identity, stored is null, held);
+            NodeIdentity identity = stored ?? Initialize(root, createIdentity(role, nodeId));
+            VerifyIdentity(root, identity, role, nodeId, historyId);
+            var directory = new NodeDirectory(root, identity, stored is null, directoryLock);
             directory.Prepare();
             return directory;
         }
         catch
         {
-            held.Dispose();
+            directoryLock.Dispose();
             throw;
         }
     }
 
     /// <summary>
     /// Opens the directory of a node that learns from its peers which site it belongs to. A new directory belongs to no site until
-    /// <see cref="Join"/> or <see cref="Found"/> is called. Its random id is written to disk right away, so peers see the same id after a
-    /// restart.
+    /// <see cref="Join"/> or <see cref="Bootstrap"/> is called. Its random id is written to disk right away, so peers see the same id after
+    /// a restart.
     /// </summary>
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
     /// <exception cref="StorageCorruptionException">
@@ -72,17 +73,17 @@ public sealed partial class NodeDirectory
         string root = Path.GetFullPath(path);
         if (!MirroredFile.Exists(IdentityPath(root)))
             throw new StorageRefusedException($"{root} is not a data directory: it has no file node.json.");
-        IDisposable held = Acquire(root);
+        IDisposable directoryLock = AcquireLock(root);
         try
         {
             DeleteOutdatedMirrors(root);
-            var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, held);
+            var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, directoryLock);
             directory.Prepare();
             return directory;
         }
         catch
         {
-            held.Dispose();
+            directoryLock.Dispose();
             throw;
         }
     }
@@ -100,12 +101,12 @@ public sealed partial class NodeDirectory
         }
     }
 
-    private static IDisposable Acquire(string root)
+    private static IDisposable AcquireLock(string root)
     {
         // Check the format before taking the lock, because locking writes to the directory.
         ThrowIfUnreadable(root);
         if (File.Exists(IdentityPath(root)))
-            ReserveFile.ReleaseForStart(root);
+            DiskReserveFile.ReleaseForStart(root);
         return DirectoryLock.Acquire(LockPath(root));
     }
 
@@ -119,25 +120,25 @@ public sealed partial class NodeDirectory
         return MirroredFile.Read(file) is { } content ? NodeIdentityFile.Decode(file, content) : null;
     }
 
-    private static NodeIdentity FirstStart(string root, NodeIdentity identity)
+    private static NodeIdentity Initialize(string root, NodeIdentity identity)
     {
         // The directory must be empty, except for lost+found, the key of a joined node, and the files that a crashed first start can leave.
         string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
-        string? other =
+        string? unexpectedName =
             names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found" or "join"
                 or "reserve"));
         if (names.Any(static name => name is "log" or "tables"))
             throw new StorageCorruptionException(
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
                     + "or give the node an empty data directory.");
-        if (other is not null)
+        if (unexpectedName is not null)
             throw new StorageRefusedException(
-                $"{root} is not a data directory and not empty (it holds {other}): choose an empty directory.");
+                $"{root} is not a data directory and not empty (it holds {unexpectedName}): choose an empty directory.");
         MirroredFile.Write(IdentityPath(root), NodeIdentityFile.Encode(identity));
         return identity;
     }
 
-    private static void Verify(string root, NodeIdentity stored, NodeRole role, long nodeId, Guid? history)
+    private static void VerifyIdentity(string root, NodeIdentity stored, NodeRole role, long nodeId, Guid? historyId)
     {
         if (stored.State == NodeState.Detaching)
             throw new StorageRefusedException($"`regatta site recover` was interrupted in {root}: run it again, then start the node.");
@@ -149,9 +150,9 @@ public sealed partial class NodeDirectory
             throw new StorageRefusedException(
                 $"{root} belongs to node {stored.NodeId} and cannot be started as node {nodeId}. "
                 + "Check the node id and the data directory.");
-        if (history is { } wanted && wanted != stored.History)
+        if (historyId is { } expectedId && expectedId != stored.HistoryId)
             throw new StorageRefusedException(
-                $"{root} holds data from another leader site (history id {stored.History:N}, expected {wanted:N}). " +
+                $"{root} holds data from another leader site (history id {stored.HistoryId:N}, expected {expectedId:N}). " +
                 "Choose another data directory.");
     }
 
@@ -159,16 +160,16 @@ public sealed partial class NodeDirectory
     {
         // Tools such as cp and tar do not sync what they write, so a power loss could destroy a copy after the node has begun to use it.
         if (IsCopy)
-            DurableFile.SyncTree(Root, except: LockPath(Root));
+            DurableFile.SyncTree(Root, excludedPath: LockPath(Root));
         else
-            CopyDetector.Mark(Root);
+            DirectoryCopyDetector.MarkAsOriginal(Root);
         DurableFile.CreateDirectory(LogPath);
         DurableFile.CreateDirectory(TablesPath);
         if (Directory.Exists(ScratchPath)) Directory.Delete(ScratchPath, recursive: true);
         Directory.CreateDirectory(ScratchPath);
         foreach (string path in (string[])[Root, LogPath, TablesPath, ScratchPath])
             FileModes.DenyOthers(path);
-        TableDirectory.CompleteInterrupted(Root);
-        TableDirectory.CompleteInterrupted(TablesPath);
+        TableDirectory.DeleteLeftovers(Root);
+        TableDirectory.DeleteLeftovers(TablesPath);
     }
 }

@@ -25,9 +25,9 @@ namespace Regatta.Storage.DataDirectory;
 /// promoted               the latest epoch in which this site was promoted
 /// NAME.mirror            MirroredFile, for each of the above except place
 /// lock                   one process per directory
-/// reserve                ReserveFile
+/// reserve                DiskReserveFile
 /// log/                   RaftLogStore
-/// tables/GROUP/NAME/     TableStore; see TableStates
+/// tables/GROUP/NAME/     TableStore; see TableCopyStore
 /// snapshots/GROUP/       a snapshot while it is being fetched
 /// quarantine/GROUP/      data of a Raft group that is not in the site's list of tables, or that diverged from the leader's
 /// leader-addresses       where to repair the catalogue from after a promotion
@@ -37,10 +37,10 @@ namespace Regatta.Storage.DataDirectory;
 /// </remarks>
 public sealed partial class NodeDirectory : IDisposable
 {
-    private const string VoterName = "voter.json";
+    private const string WitnessVoteFileName = "voter.json";
 
-    private readonly IDisposable _lock;
-    private readonly Lock _changing = new();
+    private readonly IDisposable _directoryLock;
+    private readonly Lock _identityLock = new();
     private NodeIdentity _identity;
 
     private NodeDirectory(string path, NodeIdentity identity, bool isNew, IDisposable @lock)
@@ -48,16 +48,14 @@ public sealed partial class NodeDirectory : IDisposable
         Root = path;
         _identity = identity;
         IsNew = isNew;
-        _lock = @lock;
-        IsCopy = CopyDetector.IsCopy(path);
-        IsInPlace = !IsCopy;
-        Repairs = new RepairHistory(RepairsPath);
+        _directoryLock = @lock;
+        IsCopy = DirectoryCopyDetector.IsCopy(path);
+        IsOriginal = !IsCopy;
+        Repairs = new RepairHistory(RepairHistoryPath);
     }
 
-    /// <summary>The node's recent repairs of damaged files.</summary>
     public RepairHistory Repairs { get; }
 
-    /// <summary>Full path of the directory.</summary>
     public string Root { get; }
 
     /// <summary>The node's identity, as stored in <c>node.json</c>.</summary>
@@ -70,10 +68,10 @@ public sealed partial class NodeDirectory : IDisposable
     public bool IsCopy { get; }
 
     /// <summary>
-    /// False if the directory is a copy, such as a restored backup, and the node has not yet accepted its data with <c>TakeCopy</c> or
-    /// wiped it with <c>StartOver</c>.
+    /// False if the directory is a copy, such as a restored backup, and the node has not yet accepted its data with <c>AcceptCopy</c> or
+    /// wiped it with <c>WipeForRecovery</c>.
     /// </summary>
-    public bool IsInPlace { get; private set; }
+    public bool IsOriginal { get; private set; }
 
     public string LogPath => Path.Combine(Root, "log");
 
@@ -83,41 +81,40 @@ public sealed partial class NodeDirectory : IDisposable
     /// The file that stores the revision that each table must reach to complete its initial sync from another site. The file might not
     /// exist.
     /// </summary>
-    public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
+    public string InitialSyncTargetsPath => Path.Combine(Root, "arrivals.json");
 
     /// <summary>The file that stores the latest epoch announced by another site. It might not exist.</summary>
-    public string AnnouncementPath => Path.Combine(Root, "epoch.json");
+    public string AnnouncedEpochPath => Path.Combine(Root, "epoch.json");
 
     /// <summary>The file with the public keys of the OpenID Connect issuer. It might not exist.</summary>
-    public string IssuerPath => Path.Combine(Root, "issuer.json");
+    public string OidcKeysPath => Path.Combine(Root, "issuer.json");
 
-    /// <summary>Like <see cref="IssuerPath"/>, for an issuer that might have a name.</summary>
-    public string IssuerPathOf(string name) => name.Length == 0 ? IssuerPath : Path.Combine(Root, $"issuer-{name}.json");
+    /// <summary>Like <see cref="OidcKeysPath"/>, for an issuer that might have a name.</summary>
+    public string OidcKeysPathOf(string name) => name.Length == 0 ? OidcKeysPath : Path.Combine(Root, $"issuer-{name}.json");
 
     /// <summary>The file with the hashes of revoked keys, one per line. It might not exist.</summary>
     public string RevokedKeysPath => Path.Combine(Root, "revoked-keys");
 
     /// <summary>The file that lists nodes of other sites that reject this site as the leader site. It might not exist.</summary>
-    public string RefusalsPath => Path.Combine(Root, "refusals");
+    public string LeaderSiteRefusalsPath => Path.Combine(Root, "refusals");
 
     /// <summary>The file that stores this node's voting state as a witness. It might not exist.</summary>
-    public string VoterPath => Path.Combine(Root, VoterName);
+    public string WitnessVotePath => Path.Combine(Root, WitnessVoteFileName);
 
     /// <summary>The directory with the key and certificate of a node that joined with a token. It might not exist.</summary>
-    public static string JoinPath(string root) => Path.Combine(root, "join");
+    public static string JoinCredentialsPath(string root) => Path.Combine(root, "join");
 
     /// <summary>The directory for temporary files. It is emptied at every start.</summary>
     public string ScratchPath => Path.Combine(Root, "scratch");
 
-    public string ScrubPath => Path.Combine(Root, "scrub.json");
+    public string ScrubPositionPath => Path.Combine(Root, "scrub.json");
 
     /// <summary>Gives access to the directories that hold the table data of a Raft group.</summary>
-    public TableStates States(long groupId) => new(Path.Combine(TablesPath, groupId.ToString(CultureInfo.InvariantCulture)));
+    public TableCopyStore GetTableCopies(long groupId) => new(Path.Combine(TablesPath, groupId.ToString(CultureInfo.InvariantCulture)));
 
     /// <summary>The directory for snapshot downloads, with one subdirectory per Raft group. It might not exist.</summary>
     public string SnapshotsPath => Path.Combine(Root, "snapshots");
 
-    /// <summary>The directory into which a Raft group's snapshot is downloaded. Related files use the same path plus a suffix.</summary>
     public string SnapshotPath(long groupId) => Path.Combine(SnapshotsPath, groupId.ToString(CultureInfo.InvariantCulture));
 
     /// <summary>The directory to which a Raft group's data is moved if the catalogue does not list the group.</summary>
@@ -130,7 +127,7 @@ public sealed partial class NodeDirectory : IDisposable
     /// Copies the identity, log and tables into <see cref="ScratchPath"/>, where they can be changed without affecting the original.
     /// RocksDB's immutable SST files are hard-linked to save space. The log and tables must be closed. The copy is not synced to disk.
     /// </summary>
-    public NodeDirectory Clone()
+    public NodeDirectory CloneToScratch()
     {
         string root = Path.Combine(ScratchPath, "clone");
         foreach (string source in (string[])[LogPath, TablesPath])
@@ -140,30 +137,33 @@ public sealed partial class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Durably marks the start of <c>regatta site recover</c>. No node can start from this directory until <see cref="CompleteDetach"/> is
-    /// called.
+    /// Durably marks the start of <c>regatta site recover</c>. No node can start from this directory until
+    /// <see cref="CompleteSiteRecover"/> is called.
     /// </summary>
-    public void BeginDetach() => Change(static identity => identity with { State = NodeState.Detaching });
+    public void BeginSiteRecover() => UpdateIdentity(static identity => identity with { State = NodeState.Detaching });
 
     /// <summary>
     /// Completes <c>regatta site recover</c> by durably turning this directory into a new single-node site. The directory gets a new id,
     /// which becomes the site's id. This also gives the site a new secret key that the node's former peers do not know.
     /// </summary>
-    /// <param name="succeeds">The epoch in which the node's former site was the leader site, or null if it was a follower site.</param>
-    public void CompleteDetach(SiteEpoch? succeeds, DateTimeOffset now)
+    /// <param name="predecessorEpoch">
+    /// The epoch in which the node's former site was the leader site, or null if it was a follower site.
+    /// </param>
+    public void CompleteSiteRecover(SiteEpoch? predecessorEpoch, DateTimeOffset now)
     {
-        TakeCopy();
-        Guid store = succeeds is null ? Guid.NewGuid() : SiteEpoch.RecoveredSiteId(Guid.NewGuid(), now);
-        Change(old => new NodeIdentity(old.Role, old.NodeId, old.History, store, NodeState.Member, []) { Succeeds = succeeds });
+        AcceptCopy();
+        Guid storeId = predecessorEpoch is null ? Guid.NewGuid() : SiteEpoch.RecoveredSiteId(Guid.NewGuid(), now);
+        UpdateIdentity(old =>
+            new NodeIdentity(old.Role, old.NodeId, old.HistoryId, storeId, NodeState.Member, []) { PredecessorEpoch = predecessorEpoch });
     }
 
     /// <summary>Stores <see cref="NodeIdentity.ConfiguredAddress"/>. Durable when it returns.</summary>
-    public void SetConfiguredAddress(string address) => Change(identity => identity with { ConfiguredAddress = address });
+    public void SetConfiguredAddress(string address) => UpdateIdentity(identity => identity with { ConfiguredAddress = address });
 
     /// <summary>Durably makes this node the only member of a new site. Call once, from one thread, instead of <see cref="Join"/>.</summary>
-    public void Found(Guid history)
+    public void Bootstrap(Guid historyId)
     {
-        Change(identity => ThrowUnlessNew(identity) with { History = history, State = NodeState.Member });
+        UpdateIdentity(identity => ThrowUnlessNew(identity) with { HistoryId = historyId, State = NodeState.Member });
     }
 
     /// <summary>Durably records which site this directory belongs to. Call once, from one thread.</summary>
@@ -171,58 +171,58 @@ public sealed partial class NodeDirectory : IDisposable
     /// The ids of the data directories that the site was founded with. If this directory is not among them, the node must first recover, as
     /// if it had lost its disk.
     /// </param>
-    public void Join(Guid history, ImmutableArray<Guid> founders)
+    public void Join(Guid historyId, ImmutableArray<Guid> founders)
     {
-        Change(identity => ThrowUnlessNew(identity) with
+        UpdateIdentity(identity => ThrowUnlessNew(identity) with
         {
-            History = history,
+            HistoryId = historyId,
             Founders = founders,
-            State = founders.Contains(identity.Store) ? NodeState.Member : NodeState.Recovering,
+            State = founders.Contains(identity.StoreId) ? NodeState.Member : NodeState.Recovering,
         });
     }
 
     /// <summary>Durably marks a recovering node as a full member of its site. Call this once the node has fetched every table.</summary>
-    public void Admit()
+    public void CompleteRecovery()
     {
         if (Identity.State != NodeState.Recovering)
             return;
-        TableDirectory.Drop(LostLogPath);
-        Change(static identity => identity with { State = NodeState.Member });
+        TableDirectory.Drop(DamagedLogPath);
+        UpdateIdentity(static identity => identity with { State = NodeState.Member });
     }
 
     /// <summary>Durably stores the ids of the site's founding nodes, unless they are already stored.</summary>
-    public void SetFirstNodes(ImmutableArray<long> ids) =>
-        Change(identity => identity.FirstNodes.IsEmpty ? identity with { FirstNodes = ids } : identity);
+    public void SetInitialNodeIds(ImmutableArray<long> ids) =>
+        UpdateIdentity(identity => identity.InitialNodeIds.IsEmpty ? identity with { InitialNodeIds = ids } : identity);
 
     /// <summary>Durably stores the site's current member list.</summary>
     /// <param name="nodes">Each node's address (HOST:PORT), keyed by node id.</param>
-    public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => Change(identity => identity with { Nodes = nodes });
+    public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => UpdateIdentity(identity => identity with { Nodes = nodes });
 
     /// <summary>
     /// Whether the node was started from a restored copy of its directory, which might lack acknowledged writes. At the leader site, the
     /// flag is cleared only once the catalogue requires a history break in every table, so that no revision is reused.
     /// </summary>
-    public bool MayLackWrites => MirroredFile.Exists(LacksWritesPath);
+    public bool MayLackWrites => MirroredFile.Exists(RestoredMarkerPath);
 
     /// <summary>Sets <see cref="MayLackWrites"/>. Setting the flag is synced to disk; clearing it is not.</summary>
     public void SetMayLackWrites(bool mayLack)
     {
         if (mayLack)
-            MirroredFile.Write(LacksWritesPath, []);
+            MirroredFile.Write(RestoredMarkerPath, []);
         else
-            MirroredFile.Delete(LacksWritesPath);
+            MirroredFile.Delete(RestoredMarkerPath);
     }
 
     /// <summary>
     /// Durably marks a copied data directory, such as a restored backup, as the node's original one. Deletes the votes that the node stored
     /// as a witness. They could be outdated, because the node might have voted again after the copy was made.
     /// </summary>
-    public void TakeCopy()
+    public void AcceptCopy()
     {
-        MirroredFile.Delete(VoterPath);
+        MirroredFile.Delete(WitnessVotePath);
         DurableFile.SyncDirectory(Root);
-        CopyDetector.Mark(Root);
-        IsInPlace = true;
+        DirectoryCopyDetector.MarkAsOriginal(Root);
+        IsOriginal = true;
     }
 
     /// <summary>
@@ -230,7 +230,7 @@ public sealed partial class NodeDirectory : IDisposable
     /// which might lack writes that the node acknowledged after the copy was made.
     /// </summary>
     /// <remarks>Close the log and tables first. If the deletion is interrupted, the next start repeats it.</remarks>
-    public void StartOver()
+    public void WipeForRecovery()
     {
         BeginRecovery();
         foreach (string path in (string[])[LogPath, TablesPath, SnapshotsPath])
@@ -240,28 +240,29 @@ public sealed partial class NodeDirectory : IDisposable
         }
 
         Prepare();
-        TakeCopy();
+        AcceptCopy();
     }
 
     /// <summary>Releases the directory's lock. Close everything in the directory first.</summary>
-    public void Dispose() => _lock.Dispose();
+    public void Dispose() => _directoryLock.Dispose();
 
-    private string LacksWritesPath => Path.Combine(Root, "restored");
+    private string RestoredMarkerPath => Path.Combine(Root, "restored");
 
-    private string RepairsPath => Path.Combine(Root, "repairs");
+    private string RepairHistoryPath => Path.Combine(Root, "repairs");
 
     // Gives the directory a new id, because the votes and log entries recorded under the old id are about to be removed.
     private void BeginRecovery() =>
-        Change(static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, Store = Guid.NewGuid() });
+        UpdateIdentity(
+            static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, StoreId = Guid.NewGuid() });
 
     private NodeIdentity ThrowUnlessNew(NodeIdentity identity) =>
         identity.State == NodeState.New
             ? identity
-            : throw new InvalidOperationException($"{Root} belongs to history {identity.History:N} already.");
+            : throw new InvalidOperationException($"{Root} belongs to history {identity.HistoryId:N} already.");
 
-    private void Change(Func<NodeIdentity, NodeIdentity> change)
+    private void UpdateIdentity(Func<NodeIdentity, NodeIdentity> change)
     {
-        lock (_changing)
+        lock (_identityLock)
         {
             NodeIdentity next = change(_identity);
             if (next.Equals(_identity))

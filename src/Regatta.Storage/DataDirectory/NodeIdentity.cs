@@ -38,28 +38,29 @@ public enum NodeState
 /// Identifies a data directory: the node and the site that it belongs to, and the node's membership state. Stored in <c>node.json</c>.
 /// </summary>
 /// <param name="NodeId">1 or more; unique within the site.</param>
-/// <param name="History">
+/// <param name="HistoryId">
 /// The history id: a random id, generated when the leader site is created, that all nodes of all sites share. Empty until the node has
 /// joined a site.
 /// </param>
-/// <param name="Store">The store id: a random id of this data directory. A recreated directory gets a new one.</param>
+/// <param name="StoreId">The store id: a random id of this data directory. A recreated directory gets a new one.</param>
 /// <param name="State">Whether the node is new, recovering from a lost disk, or a full member.</param>
 /// <param name="Founders">Store ids of the nodes that founded the site; empty for a site of one node.</param>
-public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid Store, NodeState State, ImmutableArray<Guid> Founders)
+public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid HistoryId, Guid StoreId, NodeState State, ImmutableArray<Guid> Founders)
 {
     /// <summary>
-    /// The site's id, which is the same on all its nodes. It is taken from the data directory id (<c>Store</c>) of the first founding node.
+    /// The site's id, which is the same on all its nodes. It is taken from the data directory id (<c>StoreId</c>) of the first founding
+    /// node.
     /// </summary>
-    public Guid Site => Founders.IsEmpty ? Store : Founders[0];
+    public Guid SiteId => Founders.IsEmpty ? StoreId : Founders[0];
 
     /// <summary>
     /// The ids of the data directories that the site was founded with. Unlike <see cref="Founders"/>, this is also filled in for a site
     /// that this node founded alone.
     /// </summary>
-    public ImmutableArray<Guid> AllFounders => Founders.IsEmpty && State == NodeState.Member ? [Store] : Founders;
+    public ImmutableArray<Guid> AllFounders => Founders.IsEmpty && State == NodeState.Member ? [StoreId] : Founders;
 
     /// <summary>The ids of the site's founding nodes, as given to this node at its first start. Empty if this node joined later.</summary>
-    public ImmutableArray<long> FirstNodes { get; init; } = [];
+    public ImmutableArray<long> InitialNodeIds { get; init; } = [];
 
     /// <summary>
     /// The address (HOST:PORT) of each node in the site, keyed by node id. Until the first membership change, this is empty and the
@@ -77,21 +78,21 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid
     /// The epoch of the lost leader site, if <c>regatta site recover</c> created this site from one of its nodes. Otherwise null. Until a
     /// later epoch begins, this site still has to complete its forced promotion.
     /// </summary>
-    public SiteEpoch? Succeeds { get; init; }
+    public SiteEpoch? PredecessorEpoch { get; init; }
 
     /// <summary>
     /// Whether this site is the original leader site, which leads in epoch 0. Later epochs store the id of their leader site, but epoch 0
     /// does not, so callers check this property instead.
     /// </summary>
-    public bool LeadsFirstEpoch => Role == NodeRole.Leader && Succeeds is null;
+    public bool LeadsFirstEpoch => Role == NodeRole.Leader && PredecessorEpoch is null;
 
     public bool Equals(NodeIdentity? other) =>
         other is not null
-        && (Role, NodeId, History, Store, State) == (other.Role, other.NodeId, other.History, other.Store, other.State)
-        && (ConfiguredAddress, Succeeds) == (other.ConfiguredAddress, other.Succeeds)
+        && (Role, NodeId, HistoryId, StoreId, State) == (other.Role, other.NodeId, other.HistoryId, other.StoreId, other.State)
+        && (ConfiguredAddress, PredecessorEpoch) == (other.ConfiguredAddress, other.PredecessorEpoch)
         && Founders.AsSpan().SequenceEqual(other.Founders.AsSpan())
-        && FirstNodes.AsSpan().SequenceEqual(other.FirstNodes.AsSpan())
+        && InitialNodeIds.AsSpan().SequenceEqual(other.InitialNodeIds.AsSpan())
         && Nodes.SequenceEqual(other.Nodes);
 
-    public override int GetHashCode() => HashCode.Combine(Store, State);
+    public override int GetHashCode() => HashCode.Combine(StoreId, State);
 }

@@ -24,18 +24,18 @@ internal static class NodeIdentityFile
             json.WriteNumber("formatVersion", FormatVersion.Current);
             json.WriteString("role", RoleName(identity.Role));
             json.WriteNumber("nodeId", identity.NodeId);
-            json.WriteString("historyId", identity.History);
-            json.WriteString("storeId", identity.Store);
+            json.WriteString("historyId", identity.HistoryId);
+            json.WriteString("storeId", identity.StoreId);
             json.WriteString("state", StateName(identity.State));
             json.WriteStartArray("founders");
             foreach (Guid founder in identity.Founders)
                 json.WriteStringValue(founder);
             json.WriteEndArray();
-            if (identity.Succeeds is { } epoch)
-                json.WriteString("succeeds", Text(epoch));
+            if (identity.PredecessorEpoch is { } epoch)
+                json.WriteString("succeeds", FormatEpoch(epoch));
             json.WriteString("address", identity.ConfiguredAddress);
             WriteNodes(json, identity);
-            json.WriteString("check", Check(identity));
+            json.WriteString("check", Checksum(identity));
             json.WriteEndObject();
         }
 
@@ -51,21 +51,21 @@ internal static class NodeIdentityFile
         {
             using JsonDocument json = JsonDocument.Parse(content);
             JsonElement root = json.RootElement;
-            if (FormatVersion.Mismatch(path, root.GetProperty("formatVersion").GetInt32()) is { } mismatch)
+            if (FormatVersion.DescribeMismatch(path, root.GetProperty("formatVersion").GetInt32()) is { } mismatch)
                 throw new StorageRefusedException(
-                    $"{mismatch}. Nothing was changed. Choose an empty data directory, or {FormatVersion.HowToMove}.");
+                    $"{mismatch}. Nothing was changed. Choose an empty data directory, or {FormatVersion.MigrationAdvice}.");
             NodeIdentity identity = Read(root) with
             {
-                Succeeds = Succeeds(root),
+                PredecessorEpoch = ReadPredecessorEpoch(root),
                 ConfiguredAddress = root.GetProperty("address").GetString() ?? "",
-                FirstNodes = FirstNodes(root),
-                Nodes = Nodes(root),
+                InitialNodeIds = ReadInitialNodeIds(root),
+                Nodes = ReadNodes(root),
             };
-            return root.GetProperty("check").GetString() == Check(identity) ? identity : throw Damaged(path, null);
+            return root.GetProperty("check").GetString() == Checksum(identity) ? identity : throw CorruptionError(path, null);
         }
         catch (Exception e) when (e is JsonException or KeyNotFoundException or FormatException or InvalidOperationException)
         {
-            throw Damaged(path, e);
+            throw CorruptionError(path, e);
         }
     }
 
@@ -79,31 +79,32 @@ internal static class NodeIdentityFile
         root.GetProperty("nodeId").GetInt64(),
         root.GetProperty("historyId").GetGuid(),
         root.GetProperty("storeId").GetGuid(),
-        State(root.GetProperty("state").GetString()),
+        ParseState(root.GetProperty("state").GetString()),
         [.. root.GetProperty("founders").EnumerateArray().Select(founder => founder.GetGuid())]);
 
-    private static SiteEpoch? Succeeds(JsonElement root) =>
+    private static SiteEpoch? ReadPredecessorEpoch(JsonElement root) =>
         !root.TryGetProperty("succeeds", out JsonElement epoch) ? null
-        : epoch.GetString()?.Split(' ') is [var number, var site, var by]
-            ? new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(by))
+        : epoch.GetString()?.Split(' ') is [var number, var site, var promotedBy]
+            ? new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(promotedBy))
             : throw new FormatException("the JSON field 'succeeds' must hold an epoch number and two GUIDs, separated by spaces");
 
-    private static string Text(SiteEpoch epoch) => string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.By}");
+    private static string FormatEpoch(SiteEpoch epoch) =>
+        string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.PromotedBy}");
 
     private static void WriteNodes(Utf8JsonWriter json, NodeIdentity identity)
     {
-        json.WriteString("firstNodes", string.Join(',', identity.FirstNodes));
+        json.WriteString("firstNodes", string.Join(',', identity.InitialNodeIds));
         json.WriteStartObject("nodes");
         foreach ((long id, string address) in identity.Nodes)
             json.WriteString(id.ToString(CultureInfo.InvariantCulture), address);
         json.WriteEndObject();
     }
 
-    private static ImmutableArray<long> FirstNodes(JsonElement root) =>
+    private static ImmutableArray<long> ReadInitialNodeIds(JsonElement root) =>
         [.. (root.GetProperty("firstNodes").GetString() ?? "").Split(',', StringSplitOptions.RemoveEmptyEntries)
             .Select(static id => long.Parse(id, CultureInfo.InvariantCulture))];
 
-    private static ImmutableSortedDictionary<long, string> Nodes(JsonElement root) =>
+    private static ImmutableSortedDictionary<long, string> ReadNodes(JsonElement root) =>
         root.GetProperty("nodes").EnumerateObject().ToImmutableSortedDictionary(
             static node => long.Parse(node.Name, CultureInfo.InvariantCulture), static node => node.Value.GetString() ?? "");
 
@@ -117,7 +118,7 @@ internal static class NodeIdentityFile
         _ => "member",
     };
 
-    private static NodeState State(string? name) => name switch
+    private static NodeState ParseState(string? name) => name switch
     {
         "new" => NodeState.New,
         "recovering" => NodeState.Recovering,
@@ -126,19 +127,20 @@ internal static class NodeIdentityFile
         _ => throw new FormatException($"the field 'state' has the unknown value '{name}'"),
     };
 
-    private static string Check(NodeIdentity identity)
+    private static string Checksum(NodeIdentity identity)
     {
         string fields = string.Join(
-            ' ', FormatVersion.Current, RoleName(identity.Role), identity.NodeId, identity.History, identity.Store,
-            StateName(identity.State), string.Join(',', identity.Founders), identity.Succeeds is { } epoch ? Text(epoch) : "",
-            identity.ConfiguredAddress, string.Join(',', identity.FirstNodes),
+            ' ', FormatVersion.Current, RoleName(identity.Role), identity.NodeId, identity.HistoryId, identity.StoreId,
+            StateName(identity.State), string.Join(',', identity.Founders),
+            identity.PredecessorEpoch is { } epoch ? FormatEpoch(epoch) : "",
+            identity.ConfiguredAddress, string.Join(',', identity.InitialNodeIds),
             string.Join(',', identity.Nodes.Select(static node => $"{node.Key}={node.Value}")));
         Span<byte> hash = stackalloc byte[8];
         BinaryPrimitives.WriteUInt64BigEndian(hash, XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(fields)));
         return Convert.ToHexStringLower(hash);
     }
 
-    private static StorageCorruptionException Damaged(string path, Exception? cause)
+    private static StorageCorruptionException CorruptionError(string path, Exception? cause)
     {
         const string Advice = "is damaged or was edited by hand: restore it from a copy, or give the node an empty data directory";
         return cause is null ? new($"{path} {Advice}.") : new($"{path} {Advice}.", cause);

@@ -11,8 +11,6 @@ namespace Regatta.Storage.Files;
 /// </remarks>
 public static class DurableFile
 {
-    /// <summary>Syncs an open file's data and metadata.</summary>
-    /// <param name="path">The file's path, used only in error messages.</param>
     public static void Sync(SafeFileHandle file, string path)
     {
         try
@@ -33,11 +31,11 @@ public static class DurableFile
     }
 
     /// <summary>Syncs all files under a directory, and the directories that contain them.</summary>
-    /// <param name="except">The full path of a file that must not be opened.</param>
-    internal static void SyncTree(string root, string except)
+    /// <param name="excludedPath">The full path of a file that must not be opened.</param>
+    internal static void SyncTree(string root, string excludedPath)
     {
         FileInfo[] files = new DirectoryInfo(root).GetFiles("*", new EnumerationOptions { RecurseSubdirectories = true });
-        foreach (FileInfo file in files.Where(one => one is { Length: > 0, LinkTarget: null } && one.FullName != except))
+        foreach (FileInfo file in files.Where(entry => entry is { Length: > 0, LinkTarget: null } && entry.FullName != excludedPath))
         {
             try
             {
@@ -50,10 +48,10 @@ public static class DurableFile
             }
         }
 
-        HashSet<string> synced = [Parent(root)];
+        HashSet<string> syncedDirectories = [Parent(root)];
         foreach (FileInfo file in files)
         {
-            for (string directory = Parent(file.FullName); synced.Add(directory); directory = Parent(directory))
+            for (string directory = Parent(file.FullName); syncedDirectories.Add(directory); directory = Parent(directory))
                 SyncDirectory(directory);
         }
     }
@@ -61,26 +59,26 @@ public static class DurableFile
     /// <summary>Replaces a file atomically and durably. A crash during the call leaves either the old content or the new content.</summary>
     public static void Replace(string path, ReadOnlySpan<byte> content)
     {
-        string full = Path.GetFullPath(path);
-        string staging = full + ".tmp";
-        using (SafeFileHandle file = File.OpenHandle(staging, FileMode.Create, FileAccess.Write, FileShare.None))
+        string fullPath = Path.GetFullPath(path);
+        string tempPath = fullPath + ".tmp";
+        using (SafeFileHandle file = File.OpenHandle(tempPath, FileMode.Create, FileAccess.Write, FileShare.None))
         {
             RandomAccess.Write(file, content, 0);
-            Sync(file, staging);
+            Sync(file, tempPath);
         }
 
-        FileSystem.Replace(staging, full);
-        SyncDirectory(Parent(full));
+        FileSystem.Replace(tempPath, fullPath);
+        SyncDirectory(Parent(fullPath));
     }
 
     /// <summary>Creates a directory and any missing ancestors, syncing the parent of each. Does nothing if the directory exists.</summary>
     public static void CreateDirectory(string path)
     {
-        string full = Path.GetFullPath(path);
-        if (Directory.Exists(full)) return;
-        string parent = Parent(full);
+        string fullPath = Path.GetFullPath(path);
+        if (Directory.Exists(fullPath)) return;
+        string parent = Parent(fullPath);
         CreateDirectory(parent);
-        Directory.CreateDirectory(full);
+        Directory.CreateDirectory(fullPath);
         SyncDirectory(parent);
     }
 
@@ -114,9 +112,9 @@ public static class DurableFile
             CloneTree(directory, Path.Combine(target, Path.GetFileName(directory)), isImmutable);
         foreach (string file in Directory.EnumerateFiles(source))
         {
-            string added = Path.Combine(target, Path.GetFileName(file));
-            if (!isImmutable(file) || !FileSystem.TryHardLink(file, added))
-                File.Copy(file, added);
+            string targetFile = Path.Combine(target, Path.GetFileName(file));
+            if (!isImmutable(file) || !FileSystem.TryHardLink(file, targetFile))
+                File.Copy(file, targetFile);
         }
     }
 

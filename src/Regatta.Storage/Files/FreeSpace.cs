@@ -1,6 +1,5 @@
 namespace Regatta.Storage.Files;
 
-/// <summary>Measures the free space of the file system that contains a path.</summary>
 public static class FreeSpace
 {
     /// <summary>
@@ -10,12 +9,11 @@ public static class FreeSpace
     /// <exception cref="IOException">The path does not exist or its file system cannot be queried.</exception>
     public static long BytesAvailable(string path)
     {
-        string full = Path.GetFullPath(path);
-        if (!Path.Exists(full)) throw new DirectoryNotFoundException($"{full} does not exist: its free space cannot be measured");
-        return new DriveInfo(full).AvailableFreeSpace;
+        string fullPath = Path.GetFullPath(path);
+        if (!Path.Exists(fullPath)) throw new DirectoryNotFoundException($"{fullPath} does not exist: its free space cannot be measured");
+        return new DriveInfo(fullPath).AvailableFreeSpace;
     }
 
-    /// <summary>Returns the available and total bytes of the file system that contains the path, or null if the query fails.</summary>
     public static (long Available, long Total)? Measure(string path)
     {
         try

@@ -17,14 +17,15 @@ public static class MirroredFile
     public static bool Exists(string path) => File.Exists(path) || File.Exists(path + Suffix);
 
     /// <summary>Returns the content, or null if there is none. Changes nothing.</summary>
-    public static byte[]? Read(string path) => SealedFile.TryRead(path + Suffix) ?? (File.Exists(path) ? File.ReadAllBytes(path) : null);
+    public static byte[]? Read(string path) =>
+        ChecksummedFile.TryRead(path + Suffix) ?? (File.Exists(path) ? File.ReadAllBytes(path) : null);
 
     /// <inheritdoc cref="DurableFile.Replace"/>
     public static void Write(string path, ReadOnlySpan<byte> content)
     {
         lock (GateOf(path))
         {
-            SealedFile.Write(path + Suffix, content);
+            ChecksummedFile.Write(path + Suffix, content);
             DurableFile.Replace(path, content);
         }
     }
@@ -47,21 +48,21 @@ public static class MirroredFile
         string mirror = path + Suffix;
         lock (GateOf(path))
         {
-            byte[]? plain = SealedFile.TryReadBytes(path);
-            if (SealedFile.TryRead(mirror) is { } content)
+            byte[]? fileContent = ChecksummedFile.TryReadBytes(path);
+            if (ChecksummedFile.TryRead(mirror) is { } content)
             {
-                if (plain is not null && plain.AsSpan().SequenceEqual(content))
+                if (fileContent is not null && fileContent.AsSpan().SequenceEqual(content))
                     return null;
                 DurableFile.Replace(path, content);
                 return path;
             }
 
-            string? damaged = File.Exists(mirror) ? mirror : null;
-            if (plain is not null)
-                SealedFile.Write(mirror, plain);
+            string? damagedPath = File.Exists(mirror) ? mirror : null;
+            if (fileContent is not null)
+                ChecksummedFile.Write(mirror, fileContent);
             else if (Exists(path))
                 throw new StorageCorruptionException($"Neither {path} nor its mirror can be read. Check the disk, and replace the node.");
-            return damaged;
+            return damagedPath;
         }
     }
 

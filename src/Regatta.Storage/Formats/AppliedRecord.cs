@@ -25,7 +25,7 @@ namespace Regatta.Storage.Formats;
 /// 121 i64   last revision before that break
 /// 129 i64   revision of the previous history break
 /// 137 u8    1 if the table keeps earlier versions of its keys
-/// 138 u8    Staging.Slot: 1 to 31 for a ring, otherwise 0
+/// 138 u8    StagedRevisionScheme.RingSlot: 1 to 31 for a ring, otherwise 0
 /// 139 i64   revision at which staged releases were turned on
 /// 147 i64   revision at which a ring was copied from its staged table
 /// 155 u8    1 if the table is about to be deleted or replaced
@@ -34,9 +34,9 @@ namespace Regatta.Storage.Formats;
 /// </remarks>
 internal static class AppliedRecord
 {
-    internal const int Bytes = CheckOffset + sizeof(ulong);
+    internal const int Bytes = ChecksumOffset + sizeof(ulong);
     private const int HasHistoryOffset = 137;
-    private const int CheckOffset = 156;
+    private const int ChecksumOffset = 156;
 
     /// <param name="target">The destination, at least <see cref="Bytes"/> long.</param>
     /// <param name="hasHistory">Whether the table keeps earlier versions of its keys (see <see cref="HistoryRecord"/>).</param>
@@ -52,17 +52,17 @@ internal static class AppliedRecord
         BinaryPrimitives.WriteUInt128LittleEndian(target[49..], state.Chain.Value);
         BinaryPrimitives.WriteInt64LittleEndian(target[65..], state.Epoch.Number);
         _ = state.Epoch.Site.TryWriteBytes(target[73..], bigEndian: true, out _);
-        _ = state.Epoch.By.TryWriteBytes(target[89..], bigEndian: true, out _);
+        _ = state.Epoch.PromotedBy.TryWriteBytes(target[89..], bigEndian: true, out _);
         BinaryPrimitives.WriteInt64LittleEndian(target[105..], state.Compacted);
         BinaryPrimitives.WriteInt64LittleEndian(target[113..], state.Break.Revision);
-        BinaryPrimitives.WriteInt64LittleEndian(target[121..], state.Break.Previous);
-        BinaryPrimitives.WriteInt64LittleEndian(target[129..], state.Break.Earlier);
+        BinaryPrimitives.WriteInt64LittleEndian(target[121..], state.Break.RevisionBeforeBreak);
+        BinaryPrimitives.WriteInt64LittleEndian(target[129..], state.Break.EarlierBreakRevision);
         target[HasHistoryOffset] = hasHistory ? (byte)1 : (byte)0;
-        target[138] = (byte)state.Staging.Slot;
-        BinaryPrimitives.WriteInt64LittleEndian(target[139..], state.Staging.Since);
-        BinaryPrimitives.WriteInt64LittleEndian(target[147..], state.Staging.Fork);
+        target[138] = (byte)state.Staging.RingSlot;
+        BinaryPrimitives.WriteInt64LittleEndian(target[139..], state.Staging.StagedSinceRevision);
+        BinaryPrimitives.WriteInt64LittleEndian(target[147..], state.Staging.ForkRevision);
         target[155] = state.IsRetiring ? (byte)1 : (byte)0;
-        BinaryPrimitives.WriteUInt64LittleEndian(target[CheckOffset..], XxHash3.HashToUInt64(target[..CheckOffset]));
+        BinaryPrimitives.WriteUInt64LittleEndian(target[ChecksumOffset..], XxHash3.HashToUInt64(target[..ChecksumOffset]));
         return target[..Bytes];
     }
 
@@ -73,22 +73,22 @@ internal static class AppliedRecord
     {
         state = default;
         if (record.Length != Bytes || record[0] != FormatVersion.Current
-            || BinaryPrimitives.ReadUInt64LittleEndian(record[CheckOffset..]) != XxHash3.HashToUInt64(record[..CheckOffset]))
+            || BinaryPrimitives.ReadUInt64LittleEndian(record[ChecksumOffset..]) != XxHash3.HashToUInt64(record[..ChecksumOffset]))
             return false;
         state = new AppliedState(
-            Number(record, 1), Number(record, 9), Number(record, 17), new Incarnation(Id(record, 25), Number(record, 41)),
+            ReadInt64(record, 1), ReadInt64(record, 9), ReadInt64(record, 17), new Incarnation(ReadGuid(record, 25), ReadInt64(record, 41)),
             new ChainHash(BinaryPrimitives.ReadUInt128LittleEndian(record[49..])))
         {
-            Epoch = new SiteEpoch(Number(record, 65), Id(record, 73), Id(record, 89)),
-            Compacted = Number(record, 105),
-            Break = new HistoryBreak(Number(record, 113), Number(record, 121), Number(record, 129)),
-            Staging = new Staging(record[138], Number(record, 139), Number(record, 147)),
+            Epoch = new SiteEpoch(ReadInt64(record, 65), ReadGuid(record, 73), ReadGuid(record, 89)),
+            Compacted = ReadInt64(record, 105),
+            Break = new HistoryBreak(ReadInt64(record, 113), ReadInt64(record, 121), ReadInt64(record, 129)),
+            Staging = new StagedRevisionScheme(record[138], ReadInt64(record, 139), ReadInt64(record, 147)),
             IsRetiring = record[155] == 1,
         };
         return true;
     }
 
-    private static long Number(ReadOnlySpan<byte> record, int offset) => BinaryPrimitives.ReadInt64LittleEndian(record[offset..]);
+    private static long ReadInt64(ReadOnlySpan<byte> record, int offset) => BinaryPrimitives.ReadInt64LittleEndian(record[offset..]);
 
-    private static Guid Id(ReadOnlySpan<byte> record, int offset) => new(record.Slice(offset, 16), bigEndian: true);
+    private static Guid ReadGuid(ReadOnlySpan<byte> record, int offset) => new(record.Slice(offset, 16), bigEndian: true);
 }

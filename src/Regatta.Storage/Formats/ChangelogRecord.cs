@@ -38,7 +38,7 @@ internal static class ChangelogRecord
     internal static void Encode(Span<byte> target, ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
     {
         target[0] = Format;
-        BinaryPrimitives.WriteUInt32LittleEndian(target[1..], Check(key, record));
+        BinaryPrimitives.WriteUInt32LittleEndian(target[1..], Checksum(key, record));
         record.CopyTo(target[HeaderBytes..]);
     }
 
@@ -48,17 +48,17 @@ internal static class ChangelogRecord
     {
         if (value.Length < HeaderBytes || value[0] != Format) throw FormatError.Of(directory, "changelog", key, "has no known format");
         ReadOnlySpan<byte> record = value[HeaderBytes..];
-        if (BinaryPrimitives.ReadUInt32LittleEndian(value[1..]) != Check(key, record))
+        if (BinaryPrimitives.ReadUInt32LittleEndian(value[1..]) != Checksum(key, record))
             throw FormatError.Of(directory, "changelog", key, "does not have the checksum it was written with");
         return record;
     }
 
-    private static uint Check(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
+    private static uint Checksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
     {
-        Span<byte> parts = stackalloc byte[KeyBytes + 9];
-        key.CopyTo(parts);
-        parts[KeyBytes] = Format;
-        BinaryPrimitives.WriteUInt64LittleEndian(parts[(KeyBytes + 1)..], XxHash3.HashToUInt64(record));
-        return (uint)XxHash3.HashToUInt64(parts);
+        Span<byte> hashInput = stackalloc byte[KeyBytes + 9];
+        key.CopyTo(hashInput);
+        hashInput[KeyBytes] = Format;
+        BinaryPrimitives.WriteUInt64LittleEndian(hashInput[(KeyBytes + 1)..], XxHash3.HashToUInt64(record));
+        return (uint)XxHash3.HashToUInt64(hashInput);
     }
 }

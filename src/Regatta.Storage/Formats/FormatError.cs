@@ -7,10 +7,10 @@ namespace Regatta.Storage.Formats;
 /// </summary>
 internal static class FormatError
 {
-    internal static StorageCorruptionException Of(string directory, string family, ReadOnlySpan<byte> key, string what)
+    internal static StorageCorruptionException Of(string directory, string family, ReadOnlySpan<byte> key, string problem)
     {
-        const int Shown = 64;
-        string hex = Convert.ToHexStringLower(key[..Math.Min(key.Length, Shown)]) + (key.Length > Shown ? "..." : "");
-        return RocksError.Corrupt(directory, $"the record of {family} key 0x{hex} {what}");
+        const int MaxShownBytes = 64;
+        string hex = Convert.ToHexStringLower(key[..Math.Min(key.Length, MaxShownBytes)]) + (key.Length > MaxShownBytes ? "..." : "");
+        return RocksError.Corrupt(directory, $"the record of {family} key 0x{hex} {problem}");
     }
 }

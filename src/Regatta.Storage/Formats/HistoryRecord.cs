@@ -28,20 +28,20 @@ namespace Regatta.Storage.Formats;
 /// </remarks>
 internal static class HistoryRecord
 {
-    internal const int NumberBytes = 21;
+    internal const int NumberPairBytes = 21;
     internal const int RecordBytes = 37;
     private const byte Format = 1;
-    private const byte Prefix = 5;
+    private const byte HistoryKeyPrefix = 5;
     private const byte LeasePrefix = 6;
     private const byte LeasedKeyPrefix = 7;
     private const int LeaseKeyBytes = 1 + sizeof(long);
-    private const byte Escaped = 0xFF;
-    private const byte End = 1;
+    private const byte EscapeByte = 0xFF;
+    private const byte KeyTerminator = 1;
 
-    internal static ReadOnlySpan<byte> StartKey => [4];
+    internal static ReadOnlySpan<byte> StartRevisionKey => [4];
 
     /// <summary>The exclusive upper bound of the RocksDB keys of all history records.</summary>
-    internal static ReadOnlySpan<byte> AfterLast => [Prefix + 1];
+    internal static ReadOnlySpan<byte> UpperBound => [HistoryKeyPrefix + 1];
 
     internal static int MaxKeyBytes(int userKeyBytes) => 1 + (2 * userKeyBytes) + 2 + sizeof(long);
 
@@ -52,11 +52,11 @@ internal static class HistoryRecord
     internal static int EncodeBound(Span<byte> target, ReadOnlySpan<byte> userKey)
     {
         int length = 0;
-        target[length++] = Prefix;
-        foreach (byte one in userKey)
+        target[length++] = HistoryKeyPrefix;
+        foreach (byte keyByte in userKey)
         {
-            target[length++] = one;
-            if (one == 0) target[length++] = Escaped;
+            target[length++] = keyByte;
+            if (keyByte == 0) target[length++] = EscapeByte;
         }
 
         return length;
@@ -67,18 +67,17 @@ internal static class HistoryRecord
     {
         int length = EncodeBound(target, userKey);
         target[length++] = 0;
-        target[length++] = End;
+        target[length++] = KeyTerminator;
         BinaryPrimitives.WriteInt64BigEndian(target[length..], revision);
         return length + sizeof(long);
     }
 
-    /// <summary>Extracts from a history record's key the revision that overwrote or deleted the user key.</summary>
-    internal static long Revision(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[^sizeof(long)..]);
+    internal static long DecodeRevision(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[^sizeof(long)..]);
 
     /// <summary>Strips the revision from a history record's key, leaving the prefix that all versions of the user key share.</summary>
-    internal static ReadOnlySpan<byte> Owner(ReadOnlySpan<byte> key) => key[..^sizeof(long)];
+    internal static ReadOnlySpan<byte> StripRevision(ReadOnlySpan<byte> key) => key[..^sizeof(long)];
 
-    internal static byte[] UserKey(ReadOnlySpan<byte> key)
+    internal static byte[] DecodeUserKey(ReadOnlySpan<byte> key)
     {
         ReadOnlySpan<byte> escaped = key[1..^(2 + sizeof(long))];
         byte[] result = new byte[escaped.Length - escaped.Count((byte)0)];
@@ -98,14 +97,14 @@ internal static class HistoryRecord
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], header.ModRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], header.Version);
         BinaryPrimitives.WriteInt64LittleEndian(target[25..], header.Lease);
-        BinaryPrimitives.WriteUInt32LittleEndian(target[33..], Check(key, target[..33]));
+        BinaryPrimitives.WriteUInt32LittleEndian(target[33..], Checksum(key, target[..33]));
     }
 
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static RecordHeader Decode(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {
         if (record.Length != RecordBytes || record[0] != Format
-            || BinaryPrimitives.ReadUInt32LittleEndian(record[33..]) != Check(key, record[..33]))
+            || BinaryPrimitives.ReadUInt32LittleEndian(record[33..]) != Checksum(key, record[..33]))
             throw FormatError.Of(directory, "meta", key, "(history) is damaged");
         return new RecordHeader(
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]), BinaryPrimitives.ReadInt64LittleEndian(record[9..]),
@@ -115,49 +114,49 @@ internal static class HistoryRecord
         };
     }
 
-    internal static byte[] LeaseKey(long lease, ReadOnlySpan<byte> userKey, bool isOfKey)
+    internal static byte[] LeaseKey(long lease, ReadOnlySpan<byte> userKey, bool isAttachment)
     {
         byte[] key = new byte[LeaseKeyBytes + userKey.Length];
-        key[0] = isOfKey ? LeasedKeyPrefix : LeasePrefix;
+        key[0] = isAttachment ? LeasedKeyPrefix : LeasePrefix;
         BinaryPrimitives.WriteInt64BigEndian(key.AsSpan(1), lease);
         userKey.CopyTo(key.AsSpan(LeaseKeyBytes));
         return key;
     }
 
     /// <summary>The RocksDB key range of all lease records, or of all records that attach keys to leases.</summary>
-    internal static (byte[] Start, byte[] End) Leases(bool ofKeys) =>
-        ofKeys ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
+    internal static (byte[] Start, byte[] KeyTerminator) LeaseKeyRange(bool attachments) =>
+        attachments ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
 
     internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) =>
         (BinaryPrimitives.ReadInt64BigEndian(key[1..]), key[LeaseKeyBytes..].ToArray());
 
     /// <summary>
     /// Encodes a record that holds two numbers. A lease record holds the TTL and the index of the entry that granted the lease. The record
-    /// under <c>StartKey</c> holds the revision at which the history starts, followed by 0.
+    /// under <c>StartRevisionKey</c> holds the revision at which the history starts, followed by 0.
     /// </summary>
     internal static void EncodeNumbers(Span<byte> target, ReadOnlySpan<byte> key, long first, long second)
     {
         target[0] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], first);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], second);
-        BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Check(key, target[..17]));
+        BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Checksum(key, target[..17]));
     }
 
     /// <summary>Decodes a record written by <c>EncodeNumbers</c>.</summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static (long First, long Second) DecodeNumbers(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {
-        if (record.Length != NumberBytes || record[0] != Format
-            || BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) != Check(key, record[..17]))
+        if (record.Length != NumberPairBytes || record[0] != Format
+            || BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) != Checksum(key, record[..17]))
             throw FormatError.Of(directory, "meta", key, "(history or lease) is damaged");
         return (BinaryPrimitives.ReadInt64LittleEndian(record[1..]), BinaryPrimitives.ReadInt64LittleEndian(record[9..]));
     }
 
-    private static uint Check(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
+    private static uint Checksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
     {
-        Span<byte> parts = stackalloc byte[RecordBytes + sizeof(ulong)];
-        record.CopyTo(parts);
-        BinaryPrimitives.WriteUInt64LittleEndian(parts[record.Length..], XxHash3.HashToUInt64(key));
-        return (uint)XxHash3.HashToUInt64(parts[..(record.Length + sizeof(ulong))]);
+        Span<byte> hashInput = stackalloc byte[RecordBytes + sizeof(ulong)];
+        record.CopyTo(hashInput);
+        BinaryPrimitives.WriteUInt64LittleEndian(hashInput[record.Length..], XxHash3.HashToUInt64(key));
+        return (uint)XxHash3.HashToUInt64(hashInput[..(record.Length + sizeof(ulong))]);
     }
 }

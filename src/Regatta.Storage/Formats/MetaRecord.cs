@@ -33,8 +33,8 @@ internal readonly record struct ChangelogMark(long Revision, long Time, long Byt
 /// </remarks>
 internal static class MetaRecord
 {
-    internal const int FloorBytes = 13;
-    internal const int MarkBytes = 21;
+    internal const int FloorRecordBytes = 13;
+    internal const int MarkRecordBytes = 21;
     internal const int MarkKeyBytes = 9;
     private const byte Format = 1;
     private const byte MarkPrefix = 3;
@@ -42,23 +42,23 @@ internal static class MetaRecord
 
     internal static ReadOnlySpan<byte> AppliedKey => [1];
 
-    internal static ReadOnlySpan<byte> FloorKey => [2];
+    internal static ReadOnlySpan<byte> ChangelogFloorKey => [2];
 
-    internal static ReadOnlySpan<byte> MarksEnd => [MarkPrefix + 1];
+    internal static ReadOnlySpan<byte> MarkKeysUpperBound => [MarkPrefix + 1];
 
     internal static void EncodeFloor(Span<byte> target, long floor)
     {
         target[0] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], floor);
-        BinaryPrimitives.WriteUInt32LittleEndian(target[9..], Check(FloorKey, target[..9]));
+        BinaryPrimitives.WriteUInt32LittleEndian(target[9..], Checksum(ChangelogFloorKey, target[..9]));
     }
 
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static long DecodeFloor(ReadOnlySpan<byte> record, string directory)
     {
-        if (record.Length != FloorBytes || record[0] != Format
-            || BinaryPrimitives.ReadUInt32LittleEndian(record[9..]) != Check(FloorKey, record[..9]))
-            throw FormatError.Of(directory, "meta", FloorKey, "(changelog floor) is damaged");
+        if (record.Length != FloorRecordBytes || record[0] != Format
+            || BinaryPrimitives.ReadUInt32LittleEndian(record[9..]) != Checksum(ChangelogFloorKey, record[..9]))
+            throw FormatError.Of(directory, "meta", ChangelogFloorKey, "(changelog floor) is damaged");
         return BinaryPrimitives.ReadInt64LittleEndian(record[1..]);
     }
 
@@ -73,16 +73,16 @@ internal static class MetaRecord
         target[0] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], mark.Time);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], mark.Bytes);
-        BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Check(key, target[..17]));
+        BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Checksum(key, target[..17]));
     }
 
     /// <summary>Decodes an entry of the changelog's sparse index.</summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ChangelogMark DecodeMark(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record, string directory)
     {
-        bool whole = key.Length == MarkKeyBytes && key[0] == MarkPrefix && record.Length == MarkBytes && record[0] == Format
-            && BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) == Check(key, record[..17]);
-        if (!whole) throw FormatError.Of(directory, "meta", key, "(changelog mark) is damaged");
+        bool isIntact = key.Length == MarkKeyBytes && key[0] == MarkPrefix && record.Length == MarkRecordBytes && record[0] == Format
+            && BinaryPrimitives.ReadUInt32LittleEndian(record[17..]) == Checksum(key, record[..17]);
+        if (!isIntact) throw FormatError.Of(directory, "meta", key, "(changelog mark) is damaged");
         return new ChangelogMark(
             BinaryPrimitives.ReadInt64BigEndian(key[1..]),
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]),
@@ -110,15 +110,16 @@ internal static class MetaRecord
     /// </summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory) =>
-        BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong check) && check == XxHash3.HashToUInt64(record[sizeof(ulong)..], id)
+        BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong checksum)
+            && checksum == XxHash3.HashToUInt64(record[sizeof(ulong)..], id)
             ? record[sizeof(ulong)..]
             : throw FormatError.Of(directory, "meta", HiddenKey(id), "(hidden record) is damaged");
 
-    private static uint Check(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
+    private static uint Checksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record)
     {
-        Span<byte> parts = stackalloc byte[32];
-        key.CopyTo(parts);
-        record.CopyTo(parts[key.Length..]);
-        return (uint)XxHash3.HashToUInt64(parts[..(key.Length + record.Length)]);
+        Span<byte> hashInput = stackalloc byte[32];
+        key.CopyTo(hashInput);
+        record.CopyTo(hashInput[key.Length..]);
+        return (uint)XxHash3.HashToUInt64(hashInput[..(key.Length + record.Length)]);
     }
 }

@@ -22,54 +22,54 @@ internal static class ValueRecord
 {
     private const byte Format = 1;
     private const byte LeasedFormat = 2;
-    private const int CheckOffset = 25;
-    private const int LeasedCheckOffset = CheckOffset + sizeof(long);
+    private const int ChecksumOffset = 25;
+    private const int LeasedChecksumOffset = ChecksumOffset + sizeof(long);
 
     /// <summary>Returns the size of the encoded header, including the checksum.</summary>
-    internal static int HeaderBytes(in RecordHeader header) => CheckOf(header.Lease != 0) + sizeof(uint);
+    internal static int HeaderBytes(in RecordHeader header) => GetChecksumOffset(header.Lease != 0) + sizeof(uint);
 
     /// <summary>
     /// Encodes the header and the value. <paramref name="target"/> must have room for <see cref="HeaderBytes"/> plus the value's length.
     /// </summary>
     internal static void Encode(Span<byte> target, ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
-        int check = CheckOf(header.Lease != 0);
+        int checksumOffset = GetChecksumOffset(header.Lease != 0);
         target[0] = header.Lease == 0 ? Format : LeasedFormat;
         BinaryPrimitives.WriteInt64LittleEndian(target[1..], header.CreateRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[9..], header.ModRevision);
         BinaryPrimitives.WriteInt64LittleEndian(target[17..], header.Version);
-        if (header.Lease != 0) BinaryPrimitives.WriteInt64LittleEndian(target[CheckOffset..], header.Lease);
-        BinaryPrimitives.WriteUInt32LittleEndian(target[check..], Check(key, target[..check], value));
-        value.CopyTo(target[(check + sizeof(uint))..]);
+        if (header.Lease != 0) BinaryPrimitives.WriteInt64LittleEndian(target[ChecksumOffset..], header.Lease);
+        BinaryPrimitives.WriteUInt32LittleEndian(target[checksumOffset..], Checksum(key, target[..checksumOffset], value));
+        value.CopyTo(target[(checksumOffset + sizeof(uint))..]);
     }
 
     /// <exception cref="StorageCorruptionException">The record is damaged, or belongs to another key.</exception>
     internal static RecordHeader Decode(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory, out ReadOnlySpan<byte> value)
     {
         bool isLeased = record is [LeasedFormat, ..];
-        int check = CheckOf(isLeased);
-        if (record.Length < check + sizeof(uint) || (record[0] != Format && !isLeased))
+        int checksumOffset = GetChecksumOffset(isLeased);
+        if (record.Length < checksumOffset + sizeof(uint) || (record[0] != Format && !isLeased))
             throw FormatError.Of(directory, "data", key, "has no known format");
-        value = record[(check + sizeof(uint))..];
-        if (BinaryPrimitives.ReadUInt32LittleEndian(record[check..]) != Check(key, record[..check], value))
+        value = record[(checksumOffset + sizeof(uint))..];
+        if (BinaryPrimitives.ReadUInt32LittleEndian(record[checksumOffset..]) != Checksum(key, record[..checksumOffset], value))
             throw FormatError.Of(directory, "data", key, "does not have the checksum it was written with");
         return new RecordHeader(
             BinaryPrimitives.ReadInt64LittleEndian(record[1..]),
             BinaryPrimitives.ReadInt64LittleEndian(record[9..]),
             BinaryPrimitives.ReadInt64LittleEndian(record[17..]))
         {
-            Lease = isLeased ? BinaryPrimitives.ReadInt64LittleEndian(record[CheckOffset..]) : 0,
+            Lease = isLeased ? BinaryPrimitives.ReadInt64LittleEndian(record[ChecksumOffset..]) : 0,
         };
     }
 
-    private static int CheckOf(bool isLeased) => isLeased ? LeasedCheckOffset : CheckOffset;
+    private static int GetChecksumOffset(bool isLeased) => isLeased ? LeasedChecksumOffset : ChecksumOffset;
 
-    private static uint Check(ReadOnlySpan<byte> key, ReadOnlySpan<byte> header, ReadOnlySpan<byte> value)
+    private static uint Checksum(ReadOnlySpan<byte> key, ReadOnlySpan<byte> header, ReadOnlySpan<byte> value)
     {
-        Span<byte> parts = stackalloc byte[LeasedCheckOffset + 16];
-        header.CopyTo(parts);
-        BinaryPrimitives.WriteUInt64LittleEndian(parts[header.Length..], XxHash3.HashToUInt64(key));
-        BinaryPrimitives.WriteUInt64LittleEndian(parts[(header.Length + 8)..], XxHash3.HashToUInt64(value));
-        return (uint)XxHash3.HashToUInt64(parts[..(header.Length + 16)]);
+        Span<byte> hashInput = stackalloc byte[LeasedChecksumOffset + 16];
+        header.CopyTo(hashInput);
+        BinaryPrimitives.WriteUInt64LittleEndian(hashInput[header.Length..], XxHash3.HashToUInt64(key));
+        BinaryPrimitives.WriteUInt64LittleEndian(hashInput[(header.Length + 8)..], XxHash3.HashToUInt64(value));
+        return (uint)XxHash3.HashToUInt64(hashInput[..(header.Length + 16)]);
     }
 }

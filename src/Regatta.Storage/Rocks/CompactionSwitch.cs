@@ -6,37 +6,37 @@ namespace Regatta.Storage.Rocks;
 internal sealed class CompactionSwitch
 {
     // Odd while an abort is in progress.
-    private int _aborts;
+    private int _abortSequence;
 
     internal bool IsSuspended { get; private set; }
 
     /// <summary>Aborts the running compactions, which deletes their output, and lets RocksDB start no others.</summary>
     internal void Suspend(TableDatabase database)
     {
-        Interlocked.Increment(ref _aborts);
+        Interlocked.Increment(ref _abortSequence);
         rocksdb_disable_manual_compaction(database.DangerousGetHandle());
         bool isAborted = TryAbort(database.DangerousGetHandle());
         // Unlike an abort, this option also keeps RocksDB from stalling writes until a compaction has run.
-        Set(database, isSuspended: true);
+        SetSuspended(database, isSuspended: true);
         if (isAborted)
             rocksdb_resume_all_compactions(database.DangerousGetHandle());
         rocksdb_enable_manual_compaction(database.DangerousGetHandle());
-        Interlocked.Increment(ref _aborts);
+        Interlocked.Increment(ref _abortSequence);
     }
 
-    internal void Resume(TableDatabase database) => Set(database, isSuspended: false);
+    internal void Resume(TableDatabase database) => SetSuspended(database, isSuspended: false);
 
     /// <summary>Runs a manual compaction. Returns false if it may have been aborted, which RocksDB does not report. Thread-safe.</summary>
     internal bool TryRun(Action compact)
     {
-        int before = Volatile.Read(ref _aborts);
+        int startSequence = Volatile.Read(ref _abortSequence);
         compact();
-        return before % 2 == 0 && before == Volatile.Read(ref _aborts);
+        return startSequence % 2 == 0 && startSequence == Volatile.Read(ref _abortSequence);
     }
 
     /// <summary>Compacts a whole column family on this thread. Returns false if that may have been aborted. Thread-safe.</summary>
     internal unsafe bool TryCompact(TableDatabase database, Family family) =>
-        TryRun(() => rocksdb_compact_range_cf(database.DangerousGetHandle(), database.Handle(family), null, 0, null, 0));
+        TryRun(() => rocksdb_compact_range_cf(database.DangerousGetHandle(), database.FamilyHandle(family), null, 0, null, 0));
 
     private static bool TryAbort(nint database)
     {
@@ -52,7 +52,7 @@ internal sealed class CompactionSwitch
         }
     }
 
-    private void Set(TableDatabase database, bool isSuspended)
+    private void SetSuspended(TableDatabase database, bool isSuspended)
     {
         if (isSuspended == IsSuspended)
             return;
@@ -61,10 +61,10 @@ internal sealed class CompactionSwitch
         foreach (Family family in (Family[])[Family.Data, Family.Changelog])
         {
             rocksdb_set_options_cf(
-                database.DangerousGetHandle(), database.Handle(family), 1, ["disable_auto_compactions"], values, out nint error);
+                database.DangerousGetHandle(), database.FamilyHandle(family), 1, ["disable_auto_compactions"], values, out nint error);
             // On a full disk RocksDB changes the option, and then fails to write its OPTIONS file. Nothing reads that file.
             if (error != 0)
-                _ = RocksError.Text(error);
+                _ = RocksError.TakeMessage(error);
         }
     }
 }

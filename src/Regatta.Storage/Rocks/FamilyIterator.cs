@@ -13,10 +13,10 @@ namespace Regatta.Storage.Rocks;
 internal sealed unsafe class FamilyIterator : IDisposable
 {
     private readonly TableDatabase _database;
-    private readonly nint _options;
-    private readonly byte* _bound;
+    private readonly nint _readOptions;
+    private readonly byte* _upperBound;
     private nint _iterator;
-    private bool _started;
+    private bool _isStarted;
 
     /// <param name="snapshot">The RocksDB snapshot to read, or 0 to read the newest state.</param>
     /// <param name="end">First key after the range, if <paramref name="bounded"/>.</param>
@@ -24,18 +24,18 @@ internal sealed unsafe class FamilyIterator : IDisposable
         TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
     {
         _database = database;
-        _options = rocksdb_readoptions_create();
-        if (snapshot != 0) rocksdb_readoptions_set_snapshot(_options, snapshot);
+        _readOptions = rocksdb_readoptions_create();
+        if (snapshot != 0) rocksdb_readoptions_set_snapshot(_readOptions, snapshot);
         // The changelog is read in order and mostly once. Its blocks would only grow the cache of a node that writes.
-        if (family == Family.Changelog) rocksdb_readoptions_set_fill_cache(_options, 0);
+        if (family == Family.Changelog) rocksdb_readoptions_set_fill_cache(_readOptions, 0);
         if (bounded)
         {
-            _bound = (byte*)NativeMemory.Alloc((nuint)Math.Max(end.Length, 1));
-            end.CopyTo(new Span<byte>(_bound, end.Length));
-            rocksdb_readoptions_set_iterate_upper_bound(_options, _bound, (nuint)end.Length);
+            _upperBound = (byte*)NativeMemory.Alloc((nuint)Math.Max(end.Length, 1));
+            end.CopyTo(new Span<byte>(_upperBound, end.Length));
+            rocksdb_readoptions_set_iterate_upper_bound(_readOptions, _upperBound, (nuint)end.Length);
         }
 
-        _iterator = database.NewIterator(family, _options);
+        _iterator = database.NewIterator(family, _readOptions);
         fixed (byte* first = start) rocksdb_iter_seek(_iterator, first, (nuint)start.Length);
     }
 
@@ -54,18 +54,18 @@ internal sealed unsafe class FamilyIterator : IDisposable
     internal bool MoveNext()
     {
         ObjectDisposedException.ThrowIf(_iterator == 0, this);
-        if (_started && rocksdb_iter_valid(_iterator) != 0) rocksdb_iter_next(_iterator);
-        _started = true;
+        if (_isStarted && rocksdb_iter_valid(_iterator) != 0) rocksdb_iter_next(_iterator);
+        _isStarted = true;
         if (rocksdb_iter_valid(_iterator) != 0) return true;
         rocksdb_iter_get_error(_iterator, out nint error);
-        if (error != 0) _database.ThrowRead(error);
+        if (error != 0) _database.ThrowReadError(error);
         return false;
     }
 
     /// <summary>Seeks, so that the next <c>MoveNext</c> returns the first record at or after the key.</summary>
-    internal void SkipTo(ReadOnlySpan<byte> key)
+    internal void Seek(ReadOnlySpan<byte> key)
     {
-        _started = false;
+        _isStarted = false;
         fixed (byte* first = key) rocksdb_iter_seek(_iterator, first, (nuint)key.Length);
     }
 
@@ -82,8 +82,8 @@ internal sealed unsafe class FamilyIterator : IDisposable
     /// </summary>
     internal void StopCaching(Family family)
     {
-        rocksdb_readoptions_set_fill_cache(_options, 0);
-        nint uncached = _database.NewIterator(family, _options);
+        rocksdb_readoptions_set_fill_cache(_readOptions, 0);
+        nint uncached = _database.NewIterator(family, _readOptions);
         fixed (byte* key = Key) rocksdb_iter_seek(uncached, key, (nuint)Key.Length);
         rocksdb_iter_destroy(_iterator);
         _iterator = uncached;
@@ -94,7 +94,7 @@ internal sealed unsafe class FamilyIterator : IDisposable
         if (_iterator == 0) return;
         rocksdb_iter_destroy(_iterator);
         _iterator = 0;
-        rocksdb_readoptions_destroy(_options);
-        NativeMemory.Free(_bound);
+        rocksdb_readoptions_destroy(_readOptions);
+        NativeMemory.Free(_upperBound);
     }
 }

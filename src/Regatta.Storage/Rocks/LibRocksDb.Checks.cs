@@ -2,7 +2,6 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Storage.Rocks;
 
-// The functions with which files are checked for damage.
 internal static partial class LibRocksDb
 {
     [LibraryImport(Library, StringMarshalling = StringMarshalling.Utf8)]

@@ -2,7 +2,6 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Storage.Rocks;
 
-// The functions that write SST files outside a database.
 internal static unsafe partial class LibRocksDb
 {
     [LibraryImport(Library)]

@@ -10,7 +10,7 @@ namespace Regatta.Storage.Rocks;
 public sealed unsafe class LogDatabase : IDisposable
 {
     /// <summary>The size in bytes of the largest write batch whose buffer is reused. A larger one is freed after the write.</summary>
-    private const int BatchBytesKept = 4 << 20;
+    private const int MaxRetainedBatchBytes = 4 << 20;
 
     private readonly string _directory;
     private readonly nint _database;
@@ -29,24 +29,22 @@ public sealed unsafe class LogDatabase : IDisposable
         _database = rocksdb_open_column_families(options, directory, 1, ["default"], [options], families, out nint error);
         rocksdb_options_destroy(options);
         rocksdb_cache_destroy(cache);
-        ThrowOn(error);
+        ThrowIfError(error);
         (_family, _batch) = (families[0], rocksdb_writebatch_create());
         (_readOptions, _writeOptions) = (rocksdb_readoptions_create(), rocksdb_writeoptions_create());
         rocksdb_writeoptions_set_sync(_writeOptions, 1);
     }
 
-    /// <summary>The number of flushes and compactions that have failed.</summary>
-    public long BackgroundErrors =>
+    public long BackgroundErrorCount =>
         rocksdb_property_int_cf(_database, _family, "rocksdb.background-errors", out ulong count) == 0 ? (long)count : 0;
 
-    /// <returns>The value, or null if the key does not exist.</returns>
     public byte[]? Get(ReadOnlySpan<byte> key)
     {
         fixed (byte* start = key)
         {
             using PinnedValue value =
                 new(rocksdb_get_pinned_cf(_database, _readOptions, _family, start, (nuint)key.Length, out nint error));
-            ThrowOn(error);
+            ThrowIfError(error);
             return value.Found ? value.Bytes.ToArray() : null;
         }
     }
@@ -62,19 +60,19 @@ public sealed unsafe class LogDatabase : IDisposable
             rocksdb_readoptions_set_fill_cache(options, 0);
             rocksdb_readoptions_set_ignore_range_deletions(options, withDeleted ? (byte)1 : (byte)0);
             rocksdb_readoptions_set_iterate_upper_bound(options, bound, (nuint)end.Length);
-            nint records = rocksdb_create_iterator_cf(_database, options, _family);
+            nint iterator = rocksdb_create_iterator_cf(_database, options, _family);
             try
             {
-                rocksdb_iter_seek(records, first, (nuint)start.Length);
-                while (rocksdb_iter_valid(records) != 0 && visit(FamilyIterator.KeyOf(records), FamilyIterator.ValueOf(records)))
-                    rocksdb_iter_next(records);
+                rocksdb_iter_seek(iterator, first, (nuint)start.Length);
+                while (rocksdb_iter_valid(iterator) != 0 && visit(FamilyIterator.KeyOf(iterator), FamilyIterator.ValueOf(iterator)))
+                    rocksdb_iter_next(iterator);
                 // An iterator stops silently at a damaged block. Without this check, corruption would look like the end of the log.
-                rocksdb_iter_get_error(records, out nint error);
-                ThrowOn(error);
+                rocksdb_iter_get_error(iterator, out nint error);
+                ThrowIfError(error);
             }
             finally
             {
-                rocksdb_iter_destroy(records);
+                rocksdb_iter_destroy(iterator);
                 rocksdb_readoptions_destroy(options);
             }
         }
@@ -98,10 +96,10 @@ public sealed unsafe class LogDatabase : IDisposable
     public void Write()
     {
         rocksdb_write(_database, _writeOptions, _batch, out nint error);
-        ThrowOn(error);
+        ThrowIfError(error);
         _ = rocksdb_writebatch_data(_batch, out nuint bytes);
         rocksdb_writebatch_clear(_batch);
-        if (bytes <= BatchBytesKept) return;
+        if (bytes <= MaxRetainedBatchBytes) return;
         rocksdb_writebatch_destroy(_batch);
         _batch = rocksdb_writebatch_create();
     }
@@ -110,7 +108,7 @@ public sealed unsafe class LogDatabase : IDisposable
     public void ReleaseSpace(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
     {
         Flush();
-        DeletedKeys.Compact(_database, _family, first, last);
+        DeletedRangeCompactor.Compact(_database, _family, first, last);
     }
 
     /// <summary>
@@ -119,11 +117,11 @@ public sealed unsafe class LogDatabase : IDisposable
     public void RewriteFiles(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken cancellationToken)
     {
         Flush();
-        FileRewrite.Run(_database, _directory, _family, first, last, cancellationToken);
+        SstFileRewriter.Run(_database, _directory, _family, first, last, cancellationToken);
     }
 
     /// <summary>Lists the files in the database's directory that are obsolete or still being written.</summary>
-    public HashSet<string> UnusedFiles(string directory) => FileRewrite.UnusedFiles(_database, directory);
+    public HashSet<string> ListUnusedFiles(string directory) => SstFileRewriter.ListUnusedFiles(_database, directory);
 
     private void Flush()
     {
@@ -131,7 +129,7 @@ public sealed unsafe class LogDatabase : IDisposable
         rocksdb_flushoptions_set_wait(options, 1);
         rocksdb_flush_cfs(_database, options, [_family], 1, out nint error);
         rocksdb_flushoptions_destroy(options);
-        ThrowOn(error);
+        ThrowIfError(error);
     }
 
     /// <summary>Closes the database. Must be called only once.</summary>
@@ -144,10 +142,10 @@ public sealed unsafe class LogDatabase : IDisposable
         rocksdb_writeoptions_destroy(_writeOptions);
     }
 
-    private static void ThrowOn(nint error)
+    private static void ThrowIfError(nint error)
     {
         if (error == 0) return;
-        string text = RocksError.Text(error);
+        string text = RocksError.TakeMessage(error);
         throw RocksError.IsUnreadable(text) ? new StorageCorruptionException(text) : new StorageException(text);
     }
 }

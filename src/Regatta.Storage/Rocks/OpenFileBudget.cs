@@ -6,18 +6,17 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal sealed class OpenFileBudget(OpenFileLimit limit)
 {
-    /// <summary>The value of RocksDB's <c>max_open_files</c> that means "unlimited".</summary>
-    private const int KeepAll = -1;
+    private const int Unlimited = -1;
 
     /// <summary>The number of descriptors that RocksDB subtracts from <c>max_open_files</c> for its non-SST files.</summary>
-    private const int OtherFiles = 10;
+    private const int NonSstFiles = 10;
 
     /// <summary>Extra descriptors for the SST files that flushes might create before the table's next call to <c>Reserve</c>.</summary>
-    private const int Headroom = 6;
+    private const int FlushHeadroomFiles = 6;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<object, int> _loans = [];
-    private long _lent;
+    private readonly Dictionary<object, int> _borrowedByTable = [];
+    private long _totalBorrowed;
 
     /// <summary>Adjusts a table's share of the node's spare file descriptors to match its number of SST files.</summary>
     /// <returns>
@@ -26,17 +25,18 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     /// </returns>
     internal int Reserve(object table, int files)
     {
-        int wanted = Math.Max(files + Headroom - limit.DataFilesPerTable, 0);
+        int neededFiles = Math.Max(files + FlushHeadroomFiles - limit.DataFilesPerTable, 0);
         lock (_gate)
         {
-            _loans.TryAdd(table, 0);
-            int held = _loans[table];
+            _borrowedByTable.TryAdd(table, 0);
+            int borrowedFiles = _borrowedByTable[table];
             // Even if the budget has shrunk, let the table keep the descriptors that it holds and still needs. Lowering max_open_files
             // would not free them, because RocksDB keeps files open that it opened while the setting was unlimited.
-            int granted = (int)Math.Min(wanted, held + Math.Max(limit.SpareFiles(_loans.Count) - _lent, 0));
-            _loans[table] = granted;
-            _lent += granted - held;
-            return granted == wanted ? KeepAll : limit.DataFilesPerTable + granted + OtherFiles;
+            int grantedFiles =
+                (int)Math.Min(neededFiles, borrowedFiles + Math.Max(limit.SpareFiles(_borrowedByTable.Count) - _totalBorrowed, 0));
+            _borrowedByTable[table] = grantedFiles;
+            _totalBorrowed += grantedFiles - borrowedFiles;
+            return grantedFiles == neededFiles ? Unlimited : limit.DataFilesPerTable + grantedFiles + NonSstFiles;
         }
     }
 
@@ -45,7 +45,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     {
         lock (_gate)
         {
-            if (_loans.Remove(table, out int held)) _lent -= held;
+            if (_borrowedByTable.Remove(table, out int borrowedFiles)) _totalBorrowed -= borrowedFiles;
         }
     }
 }

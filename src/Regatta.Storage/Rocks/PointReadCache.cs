@@ -7,8 +7,8 @@ namespace Regatta.Storage.Rocks;
 /// Caches the results of frequent single-key reads for all tables of a node. An entry is valid only for the table state that it was read
 /// from, so writers never need to invalidate entries. The cache is direct-mapped, lock-free and thread-safe.
 /// </summary>
-/// <param name="bytes">The cache's memory limit, in bytes.</param>
-internal sealed class PointReadCache(long bytes)
+/// <param name="maxBytes">The cache's memory limit, in bytes.</param>
+internal sealed class PointReadCache(long maxBytes)
 {
     /// <summary>The maximum combined size of a cached key and its value. Larger records are not cached.</summary>
     private const int MaxRecordBytes = 512;
@@ -23,31 +23,31 @@ internal sealed class PointReadCache(long bytes)
     /// Only every Nth miss is cached, so that keys that are read just once cost little. N is prime, so that a reader that loops over a set
     /// of keys does not always cache the same few.
     /// </summary>
-    private const int Admission = 13;
+    private const int MissesPerInsert = 13;
 
     // Allocated on first use, without a lock: if two threads race, the only harm is that some cached entries are lost.
     private Entry?[]? _slots;
 
-    private Entry?[] Slots => _slots ??= new Entry?[Math.Min(bytes / MaxEntryBytes, MaxEntries)];
+    private Entry?[] Slots => _slots ??= new Entry?[Math.Min(maxBytes / MaxEntryBytes, MaxEntries)];
 
     /// <summary>Returns the cached result for a key, or null on a miss.</summary>
     /// <param name="state">The table's current state.</param>
-    /// <param name="pending">
+    /// <param name="pendingRevision">
     /// The revision of the table's latest write, which might still be in progress. Results cached at an earlier revision count as misses,
     /// because other readers might already have seen that write.
     /// </param>
-    public PointRead? Find(PublishedState state, long pending, ReadOnlySpan<byte> key) =>
+    public PointReadResult? Find(AppliedStateBox state, long pendingRevision, ReadOnlySpan<byte> key) =>
         _slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
-            && entry.State == state && entry.Read.Revision == pending && key.SequenceEqual(entry.Key)
+            && entry.State == state && entry.Read.Revision == pendingRevision && key.SequenceEqual(entry.Key)
             ? entry.Read
             : null;
 
     /// <summary>Offers the result of a read to the cache. The cache stores only a sample of the results, and skips large ones.</summary>
     /// <param name="state">The table's state before the read began.</param>
     /// <param name="read">The result to cache. It must include the value, which must not be modified afterwards.</param>
-    public void Offer(PublishedState state, ReadOnlySpan<byte> key, in PointRead read)
+    public void Offer(AppliedStateBox state, ReadOnlySpan<byte> key, in PointReadResult read)
     {
-        if (key.Length + read.Value.Length <= MaxRecordBytes && ++state.Misses % Admission == 0)
+        if (key.Length + read.Value.Length <= MaxRecordBytes && ++state.CacheMissCount % MissesPerInsert == 0)
             Volatile.Write(ref SlotOf(state, key), new Entry(state, key.ToArray(), read));
     }
 
@@ -55,8 +55,8 @@ internal sealed class PointReadCache(long bytes)
     /// Finds a key's cache slot. The slot does not depend on the revision, so memory use grows with the number of keys read, not with the
     /// number of writes.
     /// </summary>
-    private ref Entry? SlotOf(PublishedState state, ReadOnlySpan<byte> key) =>
+    private ref Entry? SlotOf(AppliedStateBox state, ReadOnlySpan<byte> key) =>
         ref Slots[XxHash3.HashToUInt64(key, state.State.Incarnation.Number) % (uint)Slots.Length];
 
-    private sealed record Entry(PublishedState State, byte[] Key, PointRead Read);
+    private sealed record Entry(AppliedStateBox State, byte[] Key, PointReadResult Read);
 }

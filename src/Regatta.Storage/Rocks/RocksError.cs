@@ -6,17 +6,16 @@ namespace Regatta.Storage.Rocks;
 /// <summary>Converts RocksDB's error strings to the matching <c>StorageException</c>, with advice for the operator.</summary>
 internal static class RocksError
 {
-    private const string Damaged = "The files of this table are damaged; nothing was changed. Check the disk.";
+    private const string CorruptionAdvice = "The files of this table are damaged; nothing was changed. Check the disk.";
 
     /// <summary>Converts a native string returned by RocksDB to a managed string, and frees the native one.</summary>
-    internal static string Text(nint error)
+    internal static string TakeMessage(nint error)
     {
         string text = Marshal.PtrToStringUTF8(error) ?? "unknown error";
         rocksdb_free(error);
         return text;
     }
 
-    /// <summary>Creates the exception for an error that RocksDB reported on an open database.</summary>
     internal static StorageException Of(string text, string directory) =>
         IsCorruption(text)
             ? Corrupt(directory, text)
@@ -27,25 +26,26 @@ internal static class RocksError
     /// Creates the exception for a failure to open an existing database. Here, errors such as "No such file" and "Invalid argument" also
     /// count as corruption.
     /// </summary>
-    internal static StorageException OfOpen(string text, string directory)
+    internal static StorageException ForOpen(string text, string directory)
     {
         if (text.Contains("lock hold", StringComparison.OrdinalIgnoreCase) || text.Contains(" lock file", StringComparison.Ordinal))
             return new StorageRefusedException(
                 $"{directory} is open already, here or in another process ({text}). "
                     + "Close it there (a view that is still open keeps it open).");
-        return OfCheck(IsUnreadable(text) ? text + InTableFiles(text, directory) : text, directory);
+        return ForCheck(IsUnreadable(text) ? text + DescribeDamagedFiles(text, directory) : text, directory);
     }
 
-    /// <summary>Like <see cref="OfOpen"/>, for a check that only reads.</summary>
-    internal static StorageException OfCheck(string text, string directory) =>
+    /// <summary>Like <see cref="ForOpen"/>, for a check that only reads.</summary>
+    internal static StorageException ForCheck(string text, string directory) =>
         IsUnreadable(text) ? Corrupt(directory, text) : Of(text, directory);
 
-    internal static StorageCorruptionException Corrupt(string directory, string what) => new($"{directory}: {what}. {Damaged}");
+    internal static StorageCorruptionException Corrupt(string directory, string problem) =>
+        new($"{directory}: {problem}. {CorruptionAdvice}");
 
-    private static string InTableFiles(string text, string directory)
+    private static string DescribeDamagedFiles(string text, string directory)
     {
         if (text.Contains(".sst", StringComparison.Ordinal)) return "";
-        string[] files = DamagedTableFiles.Find(directory);
+        string[] files = DamagedSstFinder.Find(directory);
         return files.Length == 0 ? "" : $" (in {string.Join(", ", files)})";
     }
 

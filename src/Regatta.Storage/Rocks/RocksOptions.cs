@@ -10,15 +10,15 @@ internal static class RocksOptions
     /// <exception cref="ArgumentException">RocksDB does not know a name or a value.</exception>
     internal static nint Create(nint blockCache, ReadOnlySpan<string> settings)
     {
-        (nint basis, nint table) = (rocksdb_options_create(), rocksdb_block_based_options_create());
-        rocksdb_block_based_options_set_block_cache(table, blockCache);
-        rocksdb_options_set_block_based_table_factory(basis, table);
-        rocksdb_block_based_options_destroy(table);
+        (nint baseOptions, nint tableOptions) = (rocksdb_options_create(), rocksdb_block_based_options_create());
+        rocksdb_block_based_options_set_block_cache(tableOptions, blockCache);
+        rocksdb_options_set_block_based_table_factory(baseOptions, tableOptions);
+        rocksdb_block_based_options_destroy(tableOptions);
         nint options = rocksdb_options_create();
-        rocksdb_get_options_from_string(basis, string.Join(';', settings), options, out nint error);
-        rocksdb_options_destroy(basis);
+        rocksdb_get_options_from_string(baseOptions, string.Join(';', settings), options, out nint error);
+        rocksdb_options_destroy(baseOptions);
         if (error == 0) return options;
         rocksdb_options_destroy(options);
-        throw new ArgumentException(RocksError.Text(error), nameof(settings));
+        throw new ArgumentException(RocksError.TakeMessage(error), nameof(settings));
     }
 }

@@ -10,16 +10,16 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal sealed class SharedResources : SafeHandle
 {
-    private const int LastResort = 2;
+    private const int WriteBufferHardLimitFactor = 2;
 
     internal SharedResources(StorageOptions options) : base(0, ownsHandle: true)
     {
         OpenFiles = new OpenFileBudget(options.OpenFiles);
-        NativeHeap.Configure();
+        MallocTuning.Configure();
         SetHandle(rocksdb_cache_create_hyper_clock((nuint)options.BlockCacheBytes, 0));
         // The write buffer manager mainly measures memtable usage. Its limit is only a last resort: above it, RocksDB flushes whichever
         // table is written next. It never stalls writers.
-        WriteBuffers = rocksdb_write_buffer_manager_create((nuint)(LastResort * options.WriteBufferBytes), 0);
+        WriteBufferManager = rocksdb_write_buffer_manager_create((nuint)(WriteBufferHardLimitFactor * options.WriteBufferBytes), 0);
         Env = rocksdb_create_default_env();
         rocksdb_env_set_background_threads(Env, options.CompactionThreads);
         rocksdb_env_set_high_priority_background_threads(Env, options.FlushThreads);
@@ -29,7 +29,7 @@ internal sealed class SharedResources : SafeHandle
 
     internal nint BlockCache => handle;
 
-    internal nint WriteBuffers { get; }
+    internal nint WriteBufferManager { get; }
 
     internal nint Env { get; }
 
@@ -37,11 +37,11 @@ internal sealed class SharedResources : SafeHandle
 
     internal long BlockCacheUsage => (long)rocksdb_cache_get_usage(BlockCache);
 
-    internal long WriteBufferUsage => (long)rocksdb_write_buffer_manager_memory_usage(WriteBuffers);
+    internal long WriteBufferUsage => (long)rocksdb_write_buffer_manager_memory_usage(WriteBufferManager);
 
     protected override bool ReleaseHandle()
     {
-        rocksdb_write_buffer_manager_destroy(WriteBuffers);
+        rocksdb_write_buffer_manager_destroy(WriteBufferManager);
         rocksdb_cache_destroy(handle);
         rocksdb_env_destroy(Env);
         return true;

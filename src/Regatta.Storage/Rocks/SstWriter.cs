@@ -23,10 +23,10 @@ internal sealed unsafe class SstWriter : IDisposable
         _database = database;
         _path = Path.Combine(database.Directory, "loading");
         using TableDatabaseOptions options =
-            environment.Share(shared => new TableDatabaseOptions(shared, environment.Options, create: false, maxOpenFiles: -1));
+            environment.WithResources(shared => new TableDatabaseOptions(shared, environment.Options, create: false, maxOpenFiles: -1));
         nint envOptions = rocksdb_envoptions_create();
         // The writer copies the options, and uses the compression of the family's bottom level.
-        _writer = rocksdb_sstfilewriter_create(envOptions, options.Families[(int)Family.Data]);
+        _writer = rocksdb_sstfilewriter_create(envOptions, options.FamilyOptions[(int)Family.Data]);
         rocksdb_envoptions_destroy(envOptions);
     }
 
@@ -34,10 +34,10 @@ internal sealed unsafe class SstWriter : IDisposable
     {
         nint error = 0;
         if (_uncompressedBytes == 0) rocksdb_sstfilewriter_open(_writer, _path, out error);
-        ThrowOn(error);
+        ThrowIfError(error);
         fixed (byte* keyStart = key, recordStart = record)
             rocksdb_sstfilewriter_put(_writer, keyStart, (nuint)key.Length, recordStart, (nuint)record.Length, out error);
-        ThrowOn(error);
+        ThrowIfError(error);
         _uncompressedBytes += key.Length + record.Length;
         rocksdb_sstfilewriter_file_size(_writer, out ulong fileBytes);
         if (fileBytes >= MaxFileBytes || _uncompressedBytes >= MaxUncompressedBytes) Flush();
@@ -49,14 +49,14 @@ internal sealed unsafe class SstWriter : IDisposable
         if (_uncompressedBytes == 0) return;
         _uncompressedBytes = 0;
         rocksdb_sstfilewriter_finish(_writer, out nint error);
-        ThrowOn(error);
+        ThrowIfError(error);
         _database.Ingest(_path);
     }
 
     public void Dispose() => rocksdb_sstfilewriter_destroy(_writer);
 
-    private void ThrowOn(nint error)
+    private void ThrowIfError(nint error)
     {
-        if (error != 0) throw RocksError.Of(RocksError.Text(error), _database.Directory);
+        if (error != 0) throw RocksError.Of(RocksError.TakeMessage(error), _database.Directory);
     }
 }

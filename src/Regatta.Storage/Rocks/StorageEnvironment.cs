@@ -28,14 +28,14 @@ public sealed class StorageEnvironment : IDisposable
     public TimeProvider Clock { get; }
 
     /// <summary>Bytes in the block cache.</summary>
-    public long BlockCacheUsage => Share(static shared => shared.BlockCacheUsage);
+    public long BlockCacheUsage => WithResources(static shared => shared.BlockCacheUsage);
 
     /// <summary>The bytes used by write buffers, including those that are being flushed.</summary>
-    public long WriteBufferUsage => Share(static shared => shared.WriteBufferUsage);
+    public long WriteBufferUsage => WithResources(static shared => shared.WriteBufferUsage);
 
     internal PointReadCache PointReads { get; }
 
-    internal CountCache Counts { get; } = new();
+    internal KeyCountCache KeyCounts { get; } = new();
 
     public void Dispose() => _shared.Dispose();
 
@@ -43,17 +43,17 @@ public sealed class StorageEnvironment : IDisposable
     /// Calls <paramref name="body"/> with the shared RocksDB resources. They stay valid until it returns, even if this object is disposed
     /// in the meantime.
     /// </summary>
-    internal T Share<T>(Func<SharedResources, T> body)
+    internal T WithResources<T>(Func<SharedResources, T> body)
     {
-        bool held = false;
+        bool hasReference = false;
         try
         {
-            _shared.DangerousAddRef(ref held);
+            _shared.DangerousAddRef(ref hasReference);
             return body(_shared);
         }
         finally
         {
-            if (held) _shared.DangerousRelease();
+            if (hasReference) _shared.DangerousRelease();
         }
     }
 }

@@ -17,47 +17,48 @@ internal enum Family
 /// <summary>
 /// The open RocksDB database of one table, reference-counted so that no native object is used after it is freed. After Dispose no new
 /// references are given out, and releasing the last one closes the database. Most members require the caller to keep the database open by
-/// holding a reference from <c>Lease</c> or <c>AddReference</c>.
+/// holding a reference from <c>Pin</c> or <c>AddReference</c>.
 /// </summary>
 internal sealed unsafe class TableDatabase : SafeHandle
 {
-    private const int PersistedTier = 2;
-    private const int CompressionOfLevel = 0xff;
+    private const int PersistedReadTier = 2;
+    private const int UseLevelCompression = 0xff;
 
     /// <summary>
     /// The lowest <c>max_open_files</c> that RocksDB accepts when it opens a database. A lower limit can be set afterwards.
     /// </summary>
-    private const int LeastFilesAtOpen = 20;
+    private const int MinOpenFileLimitAtOpen = 20;
 
     private readonly nint[] _families;
     private readonly nint _writeOptions;
     private readonly nint _flushOptions;
-    private readonly nint _persistedOptions;
-    private readonly CancellationTokenSource _ending = new();
-    private readonly TaskCompletionSource _released = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly nint _persistedReadOptions;
+    private readonly CancellationTokenSource _closing = new();
+    private readonly TaskCompletionSource _filesClosed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly OpenFileBudget _openFiles;
     private int _maxOpenFiles;
     private volatile bool _isDisposed;
 
-    private TableDatabase(string directory, SharedResources shared, StorageOptions wanted, bool create) : base(0, ownsHandle: true)
+    private TableDatabase(string directory, SharedResources shared, StorageOptions storageOptions, bool create) : base(0, ownsHandle: true)
     {
         _families = new nint[TableDatabaseOptions.FamilyNames.Length];
         _openFiles = shared.OpenFiles;
         int limit = _openFiles.Reserve(this, create ? 0 : System.IO.Directory.GetFiles(directory, "*.sst").Length);
-        _maxOpenFiles = limit < 0 ? limit : Math.Max(limit, LeastFilesAtOpen);
-        using var options = new TableDatabaseOptions(shared, wanted, create, _maxOpenFiles);
+        _maxOpenFiles = limit < 0 ? limit : Math.Max(limit, MinOpenFileLimitAtOpen);
+        using var options = new TableDatabaseOptions(shared, storageOptions, create, _maxOpenFiles);
         nint database = rocksdb_open_column_families(
-            options.Database, directory, _families.Length, TableDatabaseOptions.FamilyNames, options.Families, _families, out nint error);
+            options.DatabaseOptions, directory, _families.Length, TableDatabaseOptions.FamilyNames, options.FamilyOptions, _families,
+            out nint error);
         if (error != 0)
         {
             _openFiles.Release(this);
-            throw RocksError.OfOpen(RocksError.Text(error), directory);
+            throw RocksError.ForOpen(RocksError.TakeMessage(error), directory);
         }
 
         Directory = directory;
-        PointOptions = rocksdb_readoptions_create();
-        _persistedOptions = rocksdb_readoptions_create();
-        rocksdb_readoptions_set_read_tier(_persistedOptions, PersistedTier);
+        PointReadOptions = rocksdb_readoptions_create();
+        _persistedReadOptions = rocksdb_readoptions_create();
+        rocksdb_readoptions_set_read_tier(_persistedReadOptions, PersistedReadTier);
         _writeOptions = rocksdb_writeoptions_create();
         rocksdb_writeoptions_disable_WAL(_writeOptions, 1);
         _flushOptions = rocksdb_flushoptions_create();
@@ -80,7 +81,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal Action<string>? OnDamage { get; set; }
 
     /// <summary>The range of user keys deleted since the last manual compaction.</summary>
-    internal DeletedSpan Deleted { get; } = new();
+    internal DeletedKeyBounds DeletedRange { get; } = new();
 
     /// <summary>
     /// Whether Dispose has been called. In contrast, <see cref="SafeHandle.IsClosed"/> stays false until the last reference is released.
@@ -88,46 +89,46 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal bool IsDisposed => _isDisposed;
 
     /// <summary>Completes when RocksDB has closed its files, which happens after <see cref="SafeHandle.IsClosed"/> becomes true.</summary>
-    internal Task Released => _released.Task;
+    internal Task FilesClosed => _filesClosed.Task;
 
-    /// <summary>Cancelled by <see cref="EndViews"/> to tell running reads that the database is about to close.</summary>
-    internal CancellationToken Ending => _ending.Token;
+    /// <summary>Cancelled by <see cref="CancelViews"/> to tell running reads that the database is about to close.</summary>
+    internal CancellationToken Closing => _closing.Token;
 
     /// <summary>The read options for lookups without a snapshot. They never change, so threads can share them.</summary>
-    internal nint PointOptions { get; }
+    internal nint PointReadOptions { get; }
 
     public override bool IsInvalid => handle == 0;
 
     /// <param name="create">
     /// Whether to create a new database. If true, the directory must not contain a database yet. If false, it must contain a complete one.
     /// </param>
-    internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create) => environment.Share(shared =>
+    internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create) => environment.WithResources(shared =>
     {
-        if (RecordHeaders.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
+        if (WalHeaderCheck.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
         return new TableDatabase(directory, shared, environment.Options, create);
     });
 
     /// <summary>Returns a reference that keeps the database open. Dispose the reference to release it.</summary>
     /// <exception cref="TableClosedException">The database is closed.</exception>
-    internal DatabaseLease Lease()
+    internal DatabasePin Pin()
     {
         AddReference();
-        return new DatabaseLease(this);
+        return new DatabasePin(this);
     }
 
     /// <summary>Tells running reads to stop. The cancellation callbacks run on other threads.</summary>
-    internal void EndViews() => _ = _ending.CancelAsync();
+    internal void CancelViews() => _ = _closing.CancelAsync();
 
     /// <summary>Aborts a running read if the database is about to close.</summary>
-    /// <exception cref="TableClosedException"><see cref="EndViews"/> was called.</exception>
-    internal void ThrowIfEnding()
+    /// <exception cref="TableClosedException"><see cref="CancelViews"/> was called.</exception>
+    internal void ThrowIfClosing()
     {
-        if (_ending.IsCancellationRequested)
+        if (_closing.IsCancellationRequested)
             throw new TableClosedException($"The table store in {Directory} is being closed.");
     }
 
     /// <summary>
-    /// Keeps the database open until <see cref="SafeHandle.DangerousRelease"/> is called. Use it instead of <see cref="Lease"/> if the
+    /// Keeps the database open until <see cref="SafeHandle.DangerousRelease"/> is called. Use it instead of <see cref="Pin"/> if the
     /// reference outlives the calling method.
     /// </summary>
     internal void AddReference()
@@ -150,19 +151,19 @@ internal sealed unsafe class TableDatabase : SafeHandle
     {
         fixed (byte* start = key)
         {
-            nint slice = rocksdb_get_pinned_cf(handle, readOptions, Handle(family), start, (nuint)key.Length, out nint error);
-            if (error != 0) ThrowRead(error);
+            nint slice = rocksdb_get_pinned_cf(handle, readOptions, FamilyHandle(family), start, (nuint)key.Length, out nint error);
+            if (error != 0) ThrowReadError(error);
             return new PinnedValue(slice);
         }
     }
 
     /// <summary>Looks up a key, ignoring writes that have not been flushed. The caller must keep the database open.</summary>
-    internal PinnedValue GetPersisted(Family family, ReadOnlySpan<byte> key) => Get(family, _persistedOptions, key);
+    internal PinnedValue GetPersisted(Family family, ReadOnlySpan<byte> key) => Get(family, _persistedReadOptions, key);
 
     /// <summary>
     /// Creates a native iterator. The caller must keep the database open, and destroy the iterator before its read options.
     /// </summary>
-    internal nint NewIterator(Family family, nint readOptions) => rocksdb_create_iterator_cf(handle, readOptions, Handle(family));
+    internal nint NewIterator(Family family, nint readOptions) => rocksdb_create_iterator_cf(handle, readOptions, FamilyHandle(family));
 
     internal nint NewSnapshot() => rocksdb_create_snapshot(handle);
 
@@ -199,7 +200,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error != 0) Throw(error);
         rocksdb_checkpoint_create(checkpoint, directory, 0, out error);
         rocksdb_checkpoint_object_destroy(checkpoint);
-        if (error != 0) throw Report(RocksError.OfCheck(RocksError.Text(error), Directory));
+        if (error != 0) throw ReportIfCorrupt(RocksError.ForCheck(RocksError.TakeMessage(error), Directory));
     }
 
     /// <summary>
@@ -212,38 +213,38 @@ internal sealed unsafe class TableDatabase : SafeHandle
         fixed (byte* limit = end)
         {
             rocksdb_delete_file_in_range_cf(
-                handle, Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length, out nint error);
+                handle, FamilyHandle(family), first, (nuint)start.Length, limit, (nuint)end.Length, out nint error);
             if (error != 0) Throw(error);
         }
     }
 
     /// <summary>Compacts a key range to free the disk space of deleted keys. The caller must keep the database open.</summary>
     internal void CompactDeleted(Family family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
-        DeletedKeys.Compact(handle, Handle(family), first, last);
+        DeletedRangeCompactor.Compact(handle, FamilyHandle(family), first, last);
 
     /// <summary>RocksDB's sequence number of the latest write. The caller must keep the database open.</summary>
-    internal long Sequence => (long)rocksdb_get_latest_sequence_number(handle);
+    internal long LatestSequence => (long)rocksdb_get_latest_sequence_number(handle);
 
     /// <summary>
     /// Whether a RocksDB snapshot older than the given sequence number is still open. The caller must keep the database open.
     /// </summary>
     internal bool HasSnapshotBefore(long sequence) =>
-        Property(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
+        GetProperty(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
 
     /// <summary>
-    /// Rewrites all SST files to drop deleted and overwritten records. <see cref="EndViews"/> cancels the rewrite. The caller must keep the
-    /// database open.
+    /// Rewrites all SST files to drop deleted and overwritten records. <see cref="CancelViews"/> cancels the rewrite. The caller must keep
+    /// the database open.
     /// </summary>
     internal void RewriteFiles(CancellationToken cancellationToken)
     {
-        using var either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Ending);
-        foreach (nint family in _families) FileRewrite.Run(handle, Directory, family, default, default, either.Token);
+        using var linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Closing);
+        foreach (nint family in _families) SstFileRewriter.Run(handle, Directory, family, default, default, linked.Token);
     }
 
     /// <summary>
     /// Lists the files in the database's directory that are obsolete or still being written. The caller must keep the database open.
     /// </summary>
-    internal HashSet<string> UnusedFiles() => FileRewrite.UnusedFiles(handle, Directory);
+    internal HashSet<string> ListUnusedFiles() => SstFileRewriter.ListUnusedFiles(handle, Directory);
 
     /// <summary>Starts a new MANIFEST, which lists only the current files. The caller must keep the database open.</summary>
     /// <param name="flush">
@@ -251,11 +252,11 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// </param>
     internal void RollManifest(Action flush)
     {
-        Limit(bytes: 1, growthPercent: 0);
+        SetManifestLimit(bytes: 1, growthPercent: 0);
         flush();
-        Limit(TableDatabaseOptions.ManifestBytes, TableDatabaseOptions.ManifestGrowthPercent);
+        SetManifestLimit(TableDatabaseOptions.MaxManifestBytes, TableDatabaseOptions.ManifestGrowthPercent);
 
-        void Limit(int bytes, int growthPercent)
+        void SetManifestLimit(int bytes, int growthPercent)
         {
             SetOption("max_manifest_file_size", bytes);
             SetOption("max_manifest_space_amp_pct", growthPercent);
@@ -263,29 +264,29 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>A counter that increases with every flush and compaction. The caller must keep the database open.</summary>
-    internal long FilesVersion => Enum.GetValues<Family>().Sum(family => Property(family, "rocksdb.current-super-version-number"));
+    internal long FilesVersion => Enum.GetValues<Family>().Sum(family => GetProperty(family, "rocksdb.current-super-version-number"));
 
     /// <summary>Lists the database's live SST files. The caller must keep the database open.</summary>
-    internal List<LiveFile> Files() => SmallFiles.List(handle);
+    internal List<LiveFile> ListFiles() => SstMergePicker.List(handle);
 
     /// <summary>Rewrites adjacent files of one level as one file, on this thread. The caller must keep the database open.</summary>
     /// <returns>False if nothing was merged, for example because a background compaction is already using one of the files.</returns>
     internal bool TryMerge(LiveFile[] run)
     {
         nint options = rocksdb_compaction_options_create();
-        rocksdb_compaction_options_set_compression(options, CompressionOfLevel);
+        rocksdb_compaction_options_set_compression(options, UseLevelCompression);
         string[] names = [.. run.Select(static file => file.Name)];
         rocksdb_compact_files_cf(
-            handle, Handle(run[0].Family), options, names, (nuint)names.Length, run[0].Level, 0, 0, 0, 0, out nint error);
+            handle, FamilyHandle(run[0].Family), options, names, (nuint)names.Length, run[0].Level, 0, 0, 0, 0, out nint error);
         rocksdb_compaction_options_destroy(options);
         if (error == 0) return true;
-        string text = RocksError.Text(error);
+        string text = RocksError.TakeMessage(error);
         // The C API has no status codes, so match the text. These errors are harmless. "Aborted" means that a file is already being
         // compacted, "invalid argument" that a file is gone or has changed level, and "incomplete" that cancelling RewriteFiles stopped all
         // manual compactions.
         if (text.Split(':')[0] is "Operation aborted" or "Invalid argument" or "Result incomplete")
             return false;
-        throw Report(RocksError.Of(text, Directory));
+        throw ReportIfCorrupt(RocksError.Of(text, Directory));
     }
 
     /// <summary>
@@ -310,7 +311,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// Runs a check of the database's files, and reports any damage that it finds. RocksDB deletes no file meanwhile. The caller must keep
     /// the database open.
     /// </summary>
-    internal void Check(Action check)
+    internal void RunFileCheck(Action check)
     {
         rocksdb_disable_file_deletions(handle, out nint error);
         if (error != 0) Throw(error);
@@ -320,7 +321,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
         catch (StorageCorruptionException e)
         {
-            throw _isDisposed ? new TableClosedException($"The table store in {Directory} is closed.") : Report(e);
+            throw _isDisposed ? new TableClosedException($"The table store in {Directory} is closed.") : ReportIfCorrupt(e);
         }
         finally
         {
@@ -330,18 +331,18 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     [DoesNotReturn]
-    private void Throw(nint error) => throw Report(RocksError.Of(RocksError.Text(error), Directory));
+    private void Throw(nint error) => throw ReportIfCorrupt(RocksError.Of(RocksError.TakeMessage(error), Directory));
 
-    private StorageException Report(StorageException failure)
+    private StorageException ReportIfCorrupt(StorageException failure)
     {
         if (failure is StorageCorruptionException && !_isDisposed) OnDamage?.Invoke(failure.Message);
         return failure;
     }
 
     /// <summary>Reads a numeric property of RocksDB. The caller must keep the database open.</summary>
-    internal long Property(Family family, string name)
+    internal long GetProperty(Family family, string name)
     {
-        if (rocksdb_property_int_cf(handle, Handle(family), name, out ulong value) != 0)
+        if (rocksdb_property_int_cf(handle, FamilyHandle(family), name, out ulong value) != 0)
             throw new InvalidOperationException($"RocksDB does not know the property {name}");
         return (long)value;
     }
@@ -351,15 +352,15 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// table is reported as closed rather than damaged.
     /// </summary>
     [DoesNotReturn]
-    internal void ThrowRead(nint error)
+    internal void ThrowReadError(nint error)
     {
-        string text = RocksError.Text(error);
+        string text = RocksError.TakeMessage(error);
         if (_isDisposed && !System.IO.Directory.Exists(Directory))
             throw new TableClosedException($"The table store in {Directory} was deleted.");
-        throw Report(RocksError.Of(text, Directory));
+        throw ReportIfCorrupt(RocksError.Of(text, Directory));
     }
 
-    internal nint Handle(Family family) => _families[(int)family];
+    internal nint FamilyHandle(Family family) => _families[(int)family];
 
     protected override void Dispose(bool disposing)
     {
@@ -372,17 +373,17 @@ internal sealed unsafe class TableDatabase : SafeHandle
         foreach (nint family in _families) rocksdb_column_family_handle_destroy(family);
         rocksdb_close(handle);
         _openFiles.Release(this);
-        rocksdb_readoptions_destroy(PointOptions);
-        rocksdb_readoptions_destroy(_persistedOptions);
+        rocksdb_readoptions_destroy(PointReadOptions);
+        rocksdb_readoptions_destroy(_persistedReadOptions);
         rocksdb_writeoptions_destroy(_writeOptions);
         rocksdb_flushoptions_destroy(_flushOptions);
-        _released.SetResult();
+        _filesClosed.SetResult();
         return true;
     }
 }
 
 /// <summary>A reference that keeps a <c>TableDatabase</c> open for the scope of a <c>using</c>. Unrelated to etcd's leases.</summary>
-internal readonly ref struct DatabaseLease(TableDatabase database)
+internal readonly ref struct DatabasePin(TableDatabase database)
 {
     public void Dispose() => database.DangerousRelease();
 }

@@ -14,41 +14,41 @@ internal sealed class TableDatabaseOptions : IDisposable
     /// </summary>
     internal static readonly string[] FamilyNames = ["default", "changelog", "meta"];
 
-    // RocksDB starts a new MANIFEST once the current one is larger than ManifestBytes and has grown by more than ManifestGrowthPercent.
-    internal const int ManifestBytes = 4 << 20;
+    // RocksDB starts a new MANIFEST once the current one is larger than MaxManifestBytes and has grown by more than ManifestGrowthPercent.
+    internal const int MaxManifestBytes = 4 << 20;
     internal const int ManifestGrowthPercent = 500;
 
     // The size of a sliding window over a file's entries. If half of the entries in any window are deletions, RocksDB marks the file for
     // compaction.
-    private const int DeletionWindow = 10_000;
+    private const int DeletionWindowEntries = 10_000;
 
     // RocksDB stops looking for a deleted file's blocks when too few of them are cached. At this value, that is almost never.
     private const int UncacheAggressiveness = 1000;
 
     private readonly SharedResources _shared;
-    private readonly StorageOptions _wanted;
+    private readonly StorageOptions _options;
 
     internal TableDatabaseOptions(SharedResources shared, StorageOptions options, bool create, int maxOpenFiles)
     {
         _shared = shared;
-        _wanted = options;
-        Database = DatabaseWide(create ? "true" : "false", maxOpenFiles);
+        _options = options;
+        DatabaseOptions = CreateDatabaseOptions(create ? "true" : "false", maxOpenFiles);
         // The changelog is uncompressed at every level. Since its keys only increase, RocksDB can then move its files between levels
         // without rewriting them.
-        Families = [Data(), Family(blockBytes: 32 << 10), Family(blockBytes: 4 << 10)];
+        FamilyOptions = [CreateDataOptions(), CreateFamilyOptions(blockBytes: 32 << 10), CreateFamilyOptions(blockBytes: 4 << 10)];
     }
 
-    internal nint Database { get; }
+    internal nint DatabaseOptions { get; }
 
-    internal nint[] Families { get; }
+    internal nint[] FamilyOptions { get; }
 
     public void Dispose()
     {
-        foreach (nint family in Families) rocksdb_options_destroy(family);
-        rocksdb_options_destroy(Database);
+        foreach (nint family in FamilyOptions) rocksdb_options_destroy(family);
+        rocksdb_options_destroy(DatabaseOptions);
     }
 
-    private nint DatabaseWide(string create, int maxOpenFiles)
+    private nint CreateDatabaseOptions(string create, int maxOpenFiles)
     {
         nint options = RocksOptions.Create(_shared.BlockCache, [
             // Create a database only for a new table, so that an existing table that lost its CURRENT file is not mistaken for a new one.
@@ -70,22 +70,22 @@ internal sealed class TableDatabaseOptions : IDisposable
             "allow_fallocate=false",
             // Each table has only one writer, so concurrent memtable writes are not needed.
             "allow_concurrent_memtable_write=false",
-            $"max_background_jobs={_wanted.CompactionThreads + _wanted.FlushThreads}",
+            $"max_background_jobs={_options.CompactionThreads + _options.FlushThreads}",
             // Keep idle tables cheap: use little memory and disk space, and run no periodic tasks.
             "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "max_log_file_size=1M", "stats_dump_period_sec=0",
-            "stats_persist_period_sec=0", $"max_manifest_file_size={ManifestBytes}",
+            "stats_persist_period_sec=0", $"max_manifest_file_size={MaxManifestBytes}",
             $"max_manifest_space_amp_pct={ManifestGrowthPercent}", "skip_stats_update_on_db_open=true",
         ]);
         rocksdb_options_set_env(options, _shared.Env);
-        rocksdb_options_set_write_buffer_manager(options, _shared.WriteBuffers);
+        rocksdb_options_set_write_buffer_manager(options, _shared.WriteBufferManager);
         return options;
     }
 
-    private nint Data()
+    private nint CreateDataOptions()
     {
-        nint options = Family(
-            _wanted.BlockBytes,
-            $"block_based_table_factory.filter_policy=bloomfilter:{_wanted.FilterBitsPerKey}",
+        nint options = CreateFamilyOptions(
+            _options.BlockBytes,
+            $"block_based_table_factory.filter_policy=bloomfilter:{_options.FilterBitsPerKey}",
             "block_based_table_factory.data_block_index_type=kDataBlockBinaryAndHash",
             // Cut each file's filter and index into pieces of 4 KiB, so that a cache miss costs the same in a table of any size.
             "block_based_table_factory.index_type=kTwoLevelIndexSearch", "block_based_table_factory.partition_filters=true",
@@ -93,12 +93,12 @@ internal sealed class TableDatabaseOptions : IDisposable
             // Do not compress the first two levels. Their data is rewritten often, so compression is not worth the CPU time.
             "compression_per_level=kNoCompression:kNoCompression" + string.Concat(Enumerable.Repeat(":kLZ4Compression", 5)));
         // Compact files with many tombstones early, because range reads have to step over each tombstone.
-        rocksdb_options_add_compact_on_deletion_collector_factory(options, DeletionWindow, DeletionWindow / 2);
+        rocksdb_options_add_compact_on_deletion_collector_factory(options, DeletionWindowEntries, DeletionWindowEntries / 2);
         return options;
     }
 
-    private nint Family(int blockBytes, params string[] further) => RocksOptions.Create(_shared.BlockCache, [
-        $"write_buffer_size={_wanted.TableWriteBufferBytes}", "max_write_buffer_number=4",
+    private nint CreateFamilyOptions(int blockBytes, params string[] extraOptions) => RocksOptions.Create(_shared.BlockCache, [
+        $"write_buffer_size={_options.TableWriteBufferBytes}", "max_write_buffer_number=4",
         // Keep arena blocks small: a table in use holds at least one for each of its three column families.
         "arena_block_size=32K",
         "compression=kNoCompression", "level_compaction_dynamic_level_bytes=true", "target_file_size_base=64M",
@@ -115,6 +115,6 @@ internal sealed class TableDatabaseOptions : IDisposable
         "block_based_table_factory.pin_l0_filter_and_index_blocks_in_cache=true",
         // Drop the blocks of deleted files from the cache. Otherwise even a small table would fill a large cache over time.
         $"uncache_aggressiveness={UncacheAggressiveness}",
-        .. further,
+        .. extraOptions,
     ]);
 }

@@ -23,12 +23,11 @@ public sealed record ChangelogLimits(long? Revisions, long? Bytes, TimeSpan? Age
     /// <summary>
     /// The oldest revision to keep regardless of the count and age limits, or null for none. The <see cref="Bytes"/> limit still applies.
     /// </summary>
-    public long? Pinned { get; init; }
+    public long? PinnedRevision { get; init; }
 
     /// <summary>The limits to use when the disk is running out of space: the size limit is divided by 16.</summary>
-    public ChangelogLimits Tightened => this with { Bytes = Bytes / 16 };
+    public ChangelogLimits ForLowDisk => this with { Bytes = Bytes / 16 };
 
-    /// <summary>These limits with the count, size and age halved.</summary>
     internal ChangelogLimits Half => new((Revisions + 1) / 2, Bytes / 2, Age / 2);
 
     internal void Validate()

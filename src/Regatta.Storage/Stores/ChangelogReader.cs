@@ -17,87 +17,88 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
     /// A read skips the records that <c>parts</c> does not select. After skipping more than this many bytes, it ends as soon as it has a
     /// record to return.
     /// </summary>
-    private const long MostSkipped = 4 << 20;
+    private const long MaxSkippedBytes = 4 << 20;
 
     private static readonly ChangelogRead.CaughtUp UpToDate = new();
 
     // The position of the next record to read. That record exists unless it was compacted or has not been written yet.
-    private long _revision = from >= 1 ? from : throw new ArgumentOutOfRangeException(nameof(from), from, "must be 1 or more");
-    private int _part;
+    private long _nextRevision = from >= 1 ? from : throw new ArgumentOutOfRangeException(nameof(from), from, "must be 1 or more");
+    private int _nextPart;
 
-    public long BytesLeft => store.ChangelogBytesAfter(_revision - 1);
+    public long BytesLeft => store.ChangelogBytesAfter(_nextRevision - 1);
 
     /// <inheritdoc/>
     /// <exception cref="StorageCorruptionException">A record is damaged, or is missing although it was not compacted.</exception>
     public ChangelogRead Read(int maxBytes)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(maxBytes, 1);
-        using DatabaseLease lease = store.Database.Lease();
-        long newest = store.Revision;
-        if (_revision > newest) return UpToDate;
-        if (_revision < store.ChangelogFloor) return new ChangelogRead.Compacted(store.ChangelogFloor);
+        using DatabasePin pin = store.Database.Pin();
+        long lastRevision = store.Revision;
+        if (_nextRevision > lastRevision) return UpToDate;
+        if (_nextRevision < store.ChangelogFloor) return new ChangelogRead.Compacted(store.ChangelogFloor);
         ImmutableArray<StoredChange>.Builder items = ImmutableArray.CreateBuilder<StoredChange>();
-        Collect(newest, maxBytes, items);
+        Collect(lastRevision, maxBytes, items);
         if (items.Count > 0) return new ChangelogRead.Records(items.DrainToImmutable());
-        if (_revision > newest) return UpToDate;
+        if (_nextRevision > lastRevision) return UpToDate;
 
         // The next record is missing: it was compacted since the check above, or it is lost.
-        if (_revision < store.ChangelogFloor) return new ChangelogRead.Compacted(store.ChangelogFloor);
+        if (_nextRevision < store.ChangelogFloor) return new ChangelogRead.Compacted(store.ChangelogFloor);
         throw RocksError.Corrupt(
             store.Directory,
-            $"the changelog is missing revision {_revision} part {_part}, "
-                + $"although its oldest is {store.ChangelogFloor} and its newest {newest}");
+            $"the changelog is missing revision {_nextRevision} part {_nextPart}, "
+                + $"although its oldest is {store.ChangelogFloor} and its newest {lastRevision}");
     }
 
     /// <summary>
-    /// Reads changelog records into <c>items</c>. Stops at the byte limit, after revision <c>newest</c>, or at a missing record.
+    /// Reads changelog records into <c>items</c>. Stops at the byte limit, after revision <c>lastRevision</c>, or at a missing record.
     /// </summary>
-    private void Collect(long newest, int maxBytes, ImmutableArray<StoredChange>.Builder items)
+    private void Collect(long lastRevision, int maxBytes, ImmutableArray<StoredChange>.Builder items)
     {
-        using FamilyIterator records = Scan(newest);
-        (long Revision, int Part) expected = (_revision, _part);
-        bool any = false;
+        using FamilyIterator records = Scan(lastRevision);
+        (long Revision, int Part) expected = (_nextRevision, _nextPart);
+        bool hasRead = false;
         long bytes = 0;
-        long skipped = 0;
+        long skippedBytes = 0;
         while (records.MoveNext())
         {
-            store.Database.ThrowIfEnding();
-            (long Revision, int Part) at = ChangelogRecord.DecodeKey(records.Key, store.Directory);
+            store.Database.ThrowIfClosing();
+            (long Revision, int Part) position = ChangelogRecord.DecodeKey(records.Key, store.Directory);
             // Check that no record is missing. A revision is stored as an unknown number of parts, so accept either its next part or the
             // first part of the next revision.
-            long next = any ? expected.Revision + 1 : expected.Revision;
+            long next = hasRead ? expected.Revision + 1 : expected.Revision;
             ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
-            bool follows = at == expected || (any && at == (next, 0)) || (at.Part == 0 && ChangeCodec.ReadPrevious(record) < next);
-            if (!follows)
+            bool isContiguous = position == expected || (hasRead && position == (next, 0))
+                || (position.Part == 0 && ChangeCodec.ReadPreviousRevision(record) < next);
+            if (!isContiguous)
             {
-                if (any) (_revision, _part) = expected;
+                if (hasRead) (_nextRevision, _nextPart) = expected;
                 return;
             }
 
-            bool isWanted = ChangeCodec.IsWanted(at.Part, record, parts);
-            bytes += isWanted ? record.Length : 0;
-            skipped += isWanted ? 0 : record.Length;
-            if (items.Count > 0 && ((isWanted && bytes > maxBytes) || skipped > MostSkipped))
+            bool isIncluded = ChangeCodec.MatchesFilter(position.Part, record, parts);
+            bytes += isIncluded ? record.Length : 0;
+            skippedBytes += isIncluded ? 0 : record.Length;
+            if (items.Count > 0 && ((isIncluded && bytes > maxBytes) || skippedBytes > MaxSkippedBytes))
             {
-                (_revision, _part) = at;
+                (_nextRevision, _nextPart) = position;
                 return;
             }
 
-            if (isWanted) items.Add(new StoredChange(at.Revision, at.Part, record.ToArray()));
-            expected = (at.Revision, at.Part + 1);
-            any = true;
+            if (isIncluded) items.Add(new StoredChange(position.Revision, position.Part, record.ToArray()));
+            expected = (position.Revision, position.Part + 1);
+            hasRead = true;
         }
 
         // Resume at the next revision. The last one read cannot gain more records, because revisions are written atomically.
-        if (any) (_revision, _part) = (expected.Revision + 1, 0);
+        if (hasRead) (_nextRevision, _nextPart) = (expected.Revision + 1, 0);
     }
 
-    private FamilyIterator Scan(long newest)
+    private FamilyIterator Scan(long lastRevision)
     {
         Span<byte> start = stackalloc byte[ChangelogRecord.KeyBytes];
         Span<byte> end = stackalloc byte[ChangelogRecord.KeyBytes];
-        ChangelogRecord.EncodeKey(start, _revision, _part);
-        ChangelogRecord.EncodeKey(end, newest + 1, 0);
+        ChangelogRecord.EncodeKey(start, _nextRevision, _nextPart);
+        ChangelogRecord.EncodeKey(end, lastRevision + 1, 0);
         return new FamilyIterator(store.Database, Family.Changelog, 0, start, end, bounded: true);
     }
 }

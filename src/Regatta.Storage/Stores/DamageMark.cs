@@ -8,15 +8,15 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal static class DamageMark
 {
-    private const string Damaged = "damaged";
-    private const string Unusable = "unusable";
+    private const string DamagedFileName = "damaged";
+    private const string UnusableFileName = "unusable";
 
     /// <param name="isUnusable">Whether the damage has stopped the node. It would do so again, so the table must stay closed.</param>
     internal static void Set(string directory, bool isUnusable)
     {
         try
         {
-            DurableFile.Replace(Path.Combine(directory, isUnusable ? Unusable : Damaged), []);
+            DurableFile.Replace(Path.Combine(directory, isUnusable ? UnusableFileName : DamagedFileName), []);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -26,8 +26,8 @@ internal static class DamageMark
 
     internal static void Clear(string directory)
     {
-        File.Delete(Path.Combine(directory, Damaged));
-        File.Delete(Path.Combine(directory, Unusable));
+        File.Delete(Path.Combine(directory, DamagedFileName));
+        File.Delete(Path.Combine(directory, UnusableFileName));
     }
 
     /// <summary>Checks a closed table if it is marked.</summary>
@@ -35,11 +35,11 @@ internal static class DamageMark
     /// <exception cref="StorageCorruptionException">The table is damaged, and must stay closed.</exception>
     internal static string? Recheck(string directory)
     {
-        bool isUnusable = File.Exists(Path.Combine(directory, Unusable));
-        if (!isUnusable && !File.Exists(Path.Combine(directory, Damaged))) return null;
+        bool isUnusable = File.Exists(Path.Combine(directory, UnusableFileName));
+        if (!isUnusable && !File.Exists(Path.Combine(directory, DamagedFileName))) return null;
         try
         {
-            TableChecksums.Verify(directory);
+            TableFileVerifier.Verify(directory);
             Clear(directory);
             return null;
         }

@@ -10,14 +10,14 @@ internal sealed class LatestView(TableDatabase database, TableStore store) : Tab
 {
     public override long Revision => store.Revision;
 
-    protected override nint ReadOptions => Database.PointOptions;
+    protected override nint ReadOptions => Database.PointReadOptions;
 
     /// <summary>Does nothing, because the store owns this view.</summary>
     public override void Dispose() { }
 
-    protected override void Enter() => Database.AddReference();
+    protected override void PinDatabase() => Database.AddReference();
 
-    protected override void Leave() => Database.DangerousRelease();
+    protected override void UnpinDatabase() => Database.DangerousRelease();
 
     protected override void Release() { }
 }

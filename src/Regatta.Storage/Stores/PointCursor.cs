@@ -7,14 +7,14 @@ internal sealed class PointCursor : ITableCursor
 {
     private readonly ReadOnlyMemory<byte> _key;
     private readonly ReadOnlyMemory<byte> _value;
-    private bool _pending;
+    private bool _hasNext;
 
     private PointCursor(ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value, bool found)
     {
         _key = key;
         Header = header;
         _value = value;
-        _pending = found;
+        _hasNext = found;
     }
 
     public static PointCursor Empty => new(default, default, default, found: false);
@@ -33,8 +33,8 @@ internal sealed class PointCursor : ITableCursor
 
     public bool MoveNext()
     {
-        bool moved = _pending;
-        _pending = false;
+        bool moved = _hasNext;
+        _hasNext = false;
         return moved;
     }
 

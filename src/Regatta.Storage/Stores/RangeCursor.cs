@@ -10,30 +10,30 @@ namespace Regatta.Storage.Stores;
 internal sealed unsafe class RangeCursor : ITableCursor
 {
     /// <summary>A scan stops filling the block cache after this many bytes, so that it does not evict what other reads need.</summary>
-    private const long MaxCachedBytes = 8 << 20;
+    private const long MaxBlockCacheFillBytes = 8 << 20;
 
     private readonly TableView _view;
     private readonly TableDatabase _database;
     private readonly FamilyIterator _records;
     private byte* _value;
     private int _valueLength;
-    private long _cacheBytesLeft;
-    private bool _onRecord;
-    private bool _closed;
+    private long _cacheFillBytesLeft;
+    private bool _isOnRecord;
+    private bool _isDisposed;
 
     internal RangeCursor(TableView view, TableDatabase database, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
     {
         _view = view;
-        _cacheBytesLeft = view.Snapshot == 0 ? long.MaxValue : MaxCachedBytes;
+        _cacheFillBytesLeft = view.Snapshot == 0 ? long.MaxValue : MaxBlockCacheFillBytes;
         _database = database;
         _records = new FamilyIterator(database, Family.Data, view.Snapshot, start, end, bounded);
     }
 
-    public ReadOnlySpan<byte> Key => _onRecord ? _records.Key : throw NoRecord();
+    public ReadOnlySpan<byte> Key => _isOnRecord ? _records.Key : throw NoRecord();
 
     public RecordHeader Header { get; private set; }
 
-    public ReadOnlySpan<byte> Value => _onRecord ? new(_value, _valueLength) : throw NoRecord();
+    public ReadOnlySpan<byte> Value => _isOnRecord ? new(_value, _valueLength) : throw NoRecord();
 
     public bool MoveNext()
     {
@@ -42,40 +42,40 @@ internal sealed unsafe class RangeCursor : ITableCursor
         // Keeping the pointer is safe: the value is in native memory, which stays valid until the iterator moves.
         fixed (byte* start = value) _value = start;
         _valueLength = value.Length;
-        _onRecord = true;
+        _isOnRecord = true;
         return true;
     }
 
     public bool MoveNextKey(out int bytes)
     {
-        _onRecord = Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record);
+        _isOnRecord = Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record);
         (bytes, _valueLength) = (key.Length + record.Length, 0);
-        return _onRecord;
+        return _isOnRecord;
     }
 
     public void Dispose()
     {
-        if (_closed) return;
-        _closed = true;
-        _onRecord = false;
+        if (_isDisposed) return;
+        _isDisposed = true;
+        _isOnRecord = false;
         _records.Dispose();
-        _view.CursorClosed();
+        _view.OnCursorClosed();
     }
 
     private bool Step(out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> record)
     {
         key = record = default;
-        _onRecord = false;
-        _database.ThrowIfEnding();
-        if (_cacheBytesLeft < 0 && !_closed)
+        _isOnRecord = false;
+        _database.ThrowIfClosing();
+        if (_cacheFillBytesLeft < 0 && !_isDisposed)
         {
-            _cacheBytesLeft = long.MaxValue;
+            _cacheFillBytesLeft = long.MaxValue;
             _records.StopCaching(Family.Data);
         }
         if (!_records.MoveNext()) return false;
         key = _records.Key;
         record = _records.Value;
-        _cacheBytesLeft -= key.Length + record.Length;
+        _cacheFillBytesLeft -= key.Length + record.Length;
         return true;
     }
 

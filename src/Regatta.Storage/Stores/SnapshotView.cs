@@ -15,7 +15,7 @@ internal sealed class SnapshotView : TableView, ITableView
     private long _revision;
 
     /// <summary>
-    /// Takes a RocksDB snapshot. The caller must set the view's revision with <see cref="ShowRevision"/> before the view is used.
+    /// Takes a RocksDB snapshot. The caller must set the view's revision with <see cref="SetRevision"/> before the view is used.
     /// </summary>
     internal SnapshotView(TableDatabase database) : base(database)
     {
@@ -27,30 +27,29 @@ internal sealed class SnapshotView : TableView, ITableView
 
     public override long Revision => _revision;
 
-    public TableCounts? Counts { get; init; }
+    public TableKeyCountCache? KeyCountCache { get; init; }
 
     internal override nint Snapshot { get; }
 
     protected override nint ReadOptions => _readOptions;
 
-    public ReadOnlyMemory<byte> GetHidden(long id)
+    public ReadOnlyMemory<byte> GetHiddenRecord(long id)
     {
         ThrowIfReleased();
-        using PinnedValue found = Database.Get(Family.Meta, _readOptions, MetaRecord.HiddenKey(id));
-        return found.Found ? Copy(MetaRecord.DecodeHidden(id, found.Bytes, Database.Directory)) : default;
+        using PinnedValue record = Database.Get(Family.Meta, _readOptions, MetaRecord.HiddenKey(id));
+        return record.Found ? Copy(MetaRecord.DecodeHidden(id, record.Bytes, Database.Directory)) : default;
     }
 
     public override void Dispose() => ReleaseWhenUnused();
 
-    internal void ShowRevision(long revision) => _revision = revision;
+    internal void SetRevision(long revision) => _revision = revision;
 
-    /// <summary>Reads the table's revision from the RocksDB snapshot.</summary>
-    internal long StoredRevision() => StoredState.Read(Database, _readOptions).Revision;
+    internal long ReadStoredRevision() => AppliedStateStorage.Read(Database, _readOptions).Revision;
 
     // Enter and Leave need no reference counting, because this view keeps the database open for its whole lifetime.
-    protected override void Enter() => ThrowIfReleased();
+    protected override void PinDatabase() => ThrowIfReleased();
 
-    protected override void Leave() { }
+    protected override void UnpinDatabase() { }
 
     protected override void Release()
     {

@@ -9,23 +9,22 @@ namespace Regatta.Storage.Stores;
 /// Collects changes to one table in a RocksDB write batch, which the <c>TableStore</c> writes atomically. Disposing it returns it to the
 /// store for reuse.
 /// </summary>
-internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> giveBack) : ITableBatch
+internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> returnToPool) : ITableBatch
 {
     /// <summary>The largest batch that is kept for reuse. It is small because even an idle table holds on to its batch.</summary>
-    private const int KeepBytes = 128 << 10;
+    private const int MaxRetainedBytes = 128 << 10;
 
     /// <summary>
-    /// How much one RocksDB range delete adds to the <c>Deletions</c> estimate. It is high because range deletes are used only to remove
-    /// many keys.
+    /// How much one RocksDB range delete adds to the <c>DeletionCount</c> estimate. It is high because range deletes are used only to
+    /// remove many keys.
     /// </summary>
-    private const int DeletionsOfRange = 10_000;
+    private const int DeletionsPerRangeDelete = 10_000;
 
     private byte[] _scratch = new byte[4096];
     private bool _inUse;
 
-    public SizeCounter? Growth { get; internal set; }
+    public TableSizeCounter? SizeDelta { get; internal set; }
 
-    /// <summary>The native batch.</summary>
     internal nint Handle { get; } = rocksdb_writebatch_create();
 
     internal TableDatabase Database => database;
@@ -35,8 +34,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
 
     internal bool HasLeaseChanges { get; private set; }
 
-    /// <summary>About how many records this batch deletes.</summary>
-    internal long Deletions { get; private set; }
+    internal long DeletionCount { get; private set; }
 
     /// <summary>Changelog bytes in this batch, keys included.</summary>
     internal long ChangelogBytes { get; private set; }
@@ -50,7 +48,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     public void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
         ThrowIfDisposed();
-        Span<byte> record = Scratch(ValueRecord.HeaderBytes(header) + value.Length);
+        Span<byte> record = GetScratch(ValueRecord.HeaderBytes(header) + value.Length);
         ValueRecord.Encode(record, key, header, value);
         PutRaw(Family.Data, key, record);
         HasChanges = true;
@@ -60,47 +58,47 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     {
         ThrowIfDisposed();
         DeleteRaw(Family.Data, key);
-        database.Deleted.Add(key);
+        database.DeletedRange.Add(key);
         HasChanges = true;
-        Deletions++;
+        DeletionCount++;
     }
 
     public void DeleteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
     {
         ThrowIfDisposed();
         // RocksDB's range end is exclusive, so append a zero byte to get the first key after `last`.
-        Span<byte> end = Scratch(last.Length + 1);
+        Span<byte> end = GetScratch(last.Length + 1);
         last.CopyTo(end);
         end[^1] = 0;
         DeleteRange(Family.Data, first, end);
-        database.Deleted.Add(first);
-        database.Deleted.Add(last);
+        database.DeletedRange.Add(first);
+        database.DeletedRange.Add(last);
         HasChanges = true;
-        Deletions += DeletionsOfRange;
+        DeletionCount += DeletionsPerRangeDelete;
     }
 
-    public void Replace(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
+    public void RecordReplaced(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
     {
         ThrowIfDisposed();
-        Span<byte> stored = Scratch(HistoryRecord.MaxKeyBytes(key.Length));
-        stored = stored[..HistoryRecord.EncodeKey(stored, key, revision)];
+        Span<byte> encodedKey = GetScratch(HistoryRecord.MaxKeyBytes(key.Length));
+        encodedKey = encodedKey[..HistoryRecord.EncodeKey(encodedKey, key, revision)];
         Span<byte> record = stackalloc byte[HistoryRecord.RecordBytes];
-        HistoryRecord.Encode(record, stored, replaced);
-        PutRaw(Family.Meta, stored, record);
+        HistoryRecord.Encode(record, encodedKey, replaced);
+        PutRaw(Family.Meta, encodedKey, record);
     }
 
-    public void SetLease(long id, long ttl, long granted)
+    public void SetLease(long id, long ttl, long grantIndex)
     {
         ThrowIfDisposed();
-        byte[] key = HistoryRecord.LeaseKey(id, default, isOfKey: false);
-        Span<byte> record = stackalloc byte[HistoryRecord.NumberBytes];
-        HistoryRecord.EncodeNumbers(record, key, ttl, granted);
+        byte[] key = HistoryRecord.LeaseKey(id, default, isAttachment: false);
+        Span<byte> record = stackalloc byte[HistoryRecord.NumberPairBytes];
+        HistoryRecord.EncodeNumbers(record, key, ttl, grantIndex);
         if (ttl > 0) PutRaw(Family.Meta, key, record);
         else DeleteRaw(Family.Meta, key);
         HasLeaseChanges = true;
     }
 
-    public void SetHidden(long id, ReadOnlySpan<byte> value)
+    public void SetHiddenRecord(long id, ReadOnlySpan<byte> value)
     {
         ThrowIfDisposed();
         if (value.IsEmpty) DeleteRaw(Family.Meta, MetaRecord.HiddenKey(id));
@@ -110,9 +108,9 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     public void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
         ThrowIfDisposed();
-        byte[] stored = HistoryRecord.LeaseKey(id, key, isOfKey: true);
-        if (hasLease) PutRaw(Family.Meta, stored, default);
-        else DeleteRaw(Family.Meta, stored);
+        byte[] encodedKey = HistoryRecord.LeaseKey(id, key, isAttachment: true);
+        if (hasLease) PutRaw(Family.Meta, encodedKey, default);
+        else DeleteRaw(Family.Meta, encodedKey);
     }
 
     public void AppendChange(long revision, int part, ReadOnlySpan<byte> record)
@@ -122,7 +120,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
         ArgumentOutOfRangeException.ThrowIfNegative(part);
         Span<byte> key = stackalloc byte[ChangelogRecord.KeyBytes];
         ChangelogRecord.EncodeKey(key, revision, part);
-        Span<byte> value = Scratch(ChangelogRecord.HeaderBytes + record.Length);
+        Span<byte> value = GetScratch(ChangelogRecord.HeaderBytes + record.Length);
         ChangelogRecord.Encode(value, key, record);
         PutRaw(Family.Changelog, key, value);
         HasChanges = true;
@@ -135,52 +133,50 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     {
         if (!_inUse) return;
         _inUse = false;
-        giveBack(this);
+        returnToPool(this);
     }
 
     internal void PutRaw(Family family, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         fixed (byte* k = key)
         fixed (byte* v = value)
-            rocksdb_writebatch_put_cf(Handle, database.Handle(family), k, (nuint)key.Length, v, (nuint)value.Length);
+            rocksdb_writebatch_put_cf(Handle, database.FamilyHandle(family), k, (nuint)key.Length, v, (nuint)value.Length);
     }
 
     internal void DeleteRaw(Family family, ReadOnlySpan<byte> key)
     {
         fixed (byte* start = key)
-            rocksdb_writebatch_delete_cf(Handle, database.Handle(family), start, (nuint)key.Length);
+            rocksdb_writebatch_delete_cf(Handle, database.FamilyHandle(family), start, (nuint)key.Length);
     }
 
     internal void DeleteRange(Family family, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)
     {
         fixed (byte* first = start)
         fixed (byte* limit = end)
-            rocksdb_writebatch_delete_range_cf(Handle, database.Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length);
+            rocksdb_writebatch_delete_range_cf(Handle, database.FamilyHandle(family), first, (nuint)start.Length, limit, (nuint)end.Length);
     }
 
-    /// <summary>Clears the batch and marks it as in use.</summary>
     internal void Begin()
     {
         rocksdb_writebatch_clear(Handle);
         HasChanges = HasLeaseChanges = false;
-        Deletions = ChangelogBytes = LastRevision = FirstRevision = 0;
+        DeletionCount = ChangelogBytes = LastRevision = FirstRevision = 0;
         _inUse = true;
     }
 
-    /// <summary>True if the batch is small enough to be reused.</summary>
     internal bool IsReusable()
     {
         _ = rocksdb_writebatch_data(Handle, out nuint bytes);
-        return bytes <= KeepBytes && _scratch.Length <= KeepBytes;
+        return bytes <= MaxRetainedBytes && _scratch.Length <= MaxRetainedBytes;
     }
 
     internal void Destroy() => rocksdb_writebatch_destroy(Handle);
 
     internal void ThrowIfDisposed() => ObjectDisposedException.ThrowIf(!_inUse, this);
 
-    private Span<byte> Scratch(int bytes)
+    private Span<byte> GetScratch(int bytes)
     {
-        if (_scratch.Length < bytes) _scratch = new byte[Math.Max(bytes, Math.Min(2 * _scratch.Length, KeepBytes))];
+        if (_scratch.Length < bytes) _scratch = new byte[Math.Max(bytes, Math.Min(2 * _scratch.Length, MaxRetainedBytes))];
         return _scratch.AsSpan(0, bytes);
     }
 }

@@ -10,58 +10,58 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal static class TableDirectory
 {
-    private const string Creating = ".creating";
-    private const string Dropped = ".dropped";
+    private const string CreatingSuffix = ".creating";
+    private const string DroppedSuffix = ".dropped";
 
     // While RocksDB builds a checkpoint, it appends ".tmp" to the name of the target directory.
-    private const string CheckpointTemporary = Creating + ".tmp";
+    private const string CheckpointTempSuffix = CreatingSuffix + ".tmp";
 
     internal static void Create(string directory, Incarnation incarnation, StorageEnvironment environment)
     {
-        string staging = Stage(directory);
-        var empty = new AppliedState(0, 0, 0, incarnation, default);
-        using (TableDatabase database = TableDatabase.Open(staging, environment, create: true))
+        string tempPath = PrepareTempPath(directory);
+        var emptyState = new AppliedState(0, 0, 0, incarnation, default);
+        using (TableDatabase database = TableDatabase.Open(tempPath, environment, create: true))
         {
-            using DatabaseLease lease = database.Lease();
+            using DatabasePin pin = database.Pin();
             var batch = new TableBatch(database, static _ => { });
-            StoredState.Put(batch, empty, hasHistory: false);
+            AppliedStateStorage.Put(batch, emptyState, hasHistory: false);
             database.Write(batch.Handle);
             batch.Destroy();
             database.Flush();
         }
 
-        FlushedFile.Write(staging, empty);
-        DurableFile.MoveDirectory(staging, directory);
+        FlushedStateFile.Write(tempPath, emptyState);
+        DurableFile.MoveDirectory(tempPath, directory);
     }
 
     /// <summary>
     /// Returns the temporary path at which to build <paramref name="directory"/>, after creating its parent and deleting leftovers of
     /// earlier attempts.
     /// </summary>
-    internal static string Stage(string directory)
+    internal static string PrepareTempPath(string directory)
     {
         DurableFile.CreateDirectory(DurableFile.Parent(directory));
-        string staging = directory + Creating;
-        Remove(staging);
-        Remove(directory + CheckpointTemporary);
-        return staging;
+        string tempPath = directory + CreatingSuffix;
+        Remove(tempPath);
+        Remove(directory + CheckpointTempSuffix);
+        return tempPath;
     }
 
     internal static void Drop(string directory)
     {
-        string tombstone = directory + Dropped;
-        Remove(tombstone);
+        string droppedPath = directory + DroppedSuffix;
+        Remove(droppedPath);
         if (!Directory.Exists(directory)) return;
-        DurableFile.MoveDirectory(directory, tombstone);
-        Remove(tombstone);
+        DurableFile.MoveDirectory(directory, droppedPath);
+        Remove(droppedPath);
     }
 
     /// <summary>Deletes directories whose creation or deletion was interrupted by a crash.</summary>
-    internal static void CompleteInterrupted(string parent)
+    internal static void DeleteLeftovers(string parent)
     {
-        string[] unfinished = [Creating, Dropped, CheckpointTemporary];
+        string[] tempSuffixes = [CreatingSuffix, DroppedSuffix, CheckpointTempSuffix];
         foreach (string directory in Directory.EnumerateDirectories(parent))
-            if (unfinished.Any(suffix => directory.EndsWith(suffix, StringComparison.Ordinal)))
+            if (tempSuffixes.Any(suffix => directory.EndsWith(suffix, StringComparison.Ordinal)))
                 Remove(directory);
     }
 

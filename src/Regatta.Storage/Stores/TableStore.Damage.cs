@@ -2,7 +2,6 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-// Finds and remembers damage to the table's files.
 public sealed partial class TableStore
 {
     private string? _damage;
@@ -19,7 +18,7 @@ public sealed partial class TableStore
     /// <exception cref="StorageCorruptionException">A file is damaged.</exception>
     public void Verify()
     {
-        Check(() => TableChecksums.Verify(Directory));
+        RunFileCheck(() => TableFileVerifier.Verify(Directory));
         DamageMark.Clear(Directory);
         Volatile.Write(ref _damage, null);
     }
@@ -29,35 +28,35 @@ public sealed partial class TableStore
     /// <exception cref="StorageCorruptionException">A file is damaged.</exception>
     public long[] VerifyMetadata()
     {
-        using DatabaseLease lease = _database.Lease();
-        Check(() => TableChecksums.Verify(Directory, withBlocks: false));
-        return [.. _database.Files().Select(static file => file.Number).Order()];
+        using DatabasePin pin = _database.Pin();
+        RunFileCheck(() => TableFileVerifier.Verify(Directory, withBlocks: false));
+        return [.. _database.ListFiles().Select(static file => file.Number).Order()];
     }
 
     /// <summary>Checks every block of one SST file.</summary>
-    /// <param name="scratch">An unused path on the table's file system.</param>
+    /// <param name="scratchPath">An unused path on the table's file system.</param>
     /// <returns>The file's size in bytes, or 0 if a compaction has replaced it.</returns>
     /// <exception cref="StorageCorruptionException">The file is damaged.</exception>
-    public long VerifyFile(long number, string scratch)
+    public long VerifyFile(long number, string scratchPath)
     {
         LiveFile file = default;
-        Check(() =>
+        RunFileCheck(() =>
         {
-            file = _database.Files().Find(live => live.Number == number);
-            if (file != default) TableChecksums.VerifyFile(Path.Join(Directory, file.Name), scratch);
+            file = _database.ListFiles().Find(live => live.Number == number);
+            if (file != default) TableFileVerifier.VerifyFile(Path.Join(Directory, file.Name), scratchPath);
         });
         return file.Bytes;
     }
 
     /// <summary>Creates a <see cref="Checkpoint"/> for another node or a backup, and checks every block of it.</summary>
     /// <exception cref="StorageCorruptionException">The table is damaged. The caller deletes the directory.</exception>
-    public void Export(string directory)
+    public void CreateVerifiedCheckpoint(string directory)
     {
         if (Damage is { } damage) throw new StorageCorruptionException(damage);
         Checkpoint(directory);
         try
         {
-            TableChecksums.Verify(directory);
+            TableFileVerifier.Verify(directory);
         }
         catch (StorageCorruptionException e)
         {
@@ -71,10 +70,10 @@ public sealed partial class TableStore
     /// <summary>Keeps the table from being opened for as long as it is damaged. Works after the store is closed, too.</summary>
     public void MarkUnusable() => DamageMark.Set(Directory, isUnusable: true);
 
-    private void Check(Action check)
+    private void RunFileCheck(Action check)
     {
-        using DatabaseLease lease = _database.Lease();
-        _database.Check(check);
+        using DatabasePin pin = _database.Pin();
+        _database.RunFileCheck(check);
     }
 
     private void RecordDamage(string message)

@@ -6,11 +6,11 @@ namespace Regatta.Storage.Stores;
 public sealed partial class TableStore
 {
     // A smaller table's compactions fit in the space that each flush leaves free.
-    private const long MinSuspendedBytes = 1 << 20;
+    private const long MinBytesToSuspendCompactions = 1 << 20;
 
     // RocksDB's own compactions notice an abort only after so many records. Manual ones notice it at once.
-    private const long RecordsPerAbortCheck = 1024;
-    private const long HarmlessOverrunBytes = 16 << 20;
+    private const long RecordsPerCompactionAbortCheck = 1024;
+    private const long HarmlessAbortOverrunBytes = 16 << 20;
     private const long MaxCompactionBytes = 1600 << 20;
     private const int LevelZeroTrigger = 4;
 
@@ -23,18 +23,18 @@ public sealed partial class TableStore
     {
         get
         {
-            using DatabaseLease lease = _database.Lease();
-            return Enum.GetValues<Family>().Sum(family => _database.Property(family, "rocksdb.cur-size-all-mem-tables"));
+            using DatabasePin pin = _database.Pin();
+            return Enum.GetValues<Family>().Sum(family => _database.GetProperty(family, "rocksdb.cur-size-all-mem-tables"));
         }
     }
 
     /// <summary>Aborts running compactions, and starts none until <see cref="AllowCompactions"/>. Call both from one thread.</summary>
     public void SuspendCompactions()
     {
-        using DatabaseLease lease = _database.Lease();
+        using DatabasePin pin = _database.Pin();
         _compactsManually = false;
-        if (_compactions.IsSuspended ? _database.Property(Family.Data, "rocksdb.num-running-compactions") > 0
-            : DiskBytes >= MinSuspendedBytes)
+        if (_compactions.IsSuspended ? _database.GetProperty(Family.Data, "rocksdb.num-running-compactions") > 0
+            : DiskBytes >= MinBytesToSuspendCompactions)
             _compactions.Suspend(_database);
     }
 
@@ -44,11 +44,11 @@ public sealed partial class TableStore
     /// <param name="spareBytes">The disk space that compactions may use.</param>
     public void AllowCompactions(long spareBytes)
     {
-        using DatabaseLease lease = _database.Lease();
-        long bytes = _database.Property(Family.Data, "rocksdb.live-sst-files-size");
-        long records = Math.Max(_database.Property(Family.Data, "rocksdb.estimate-num-keys"), RecordsPerAbortCheck);
-        long overrun = Math.Min(bytes / records * RecordsPerAbortCheck, MaxCompactionBytes);
-        bool isManual = overrun > HarmlessOverrunBytes && spareBytes < (_compactions.IsSuspended ? 2 * overrun : overrun);
+        using DatabasePin pin = _database.Pin();
+        long bytes = _database.GetProperty(Family.Data, "rocksdb.live-sst-files-size");
+        long recordCount = Math.Max(_database.GetProperty(Family.Data, "rocksdb.estimate-num-keys"), RecordsPerCompactionAbortCheck);
+        long overrun = Math.Min(bytes / recordCount * RecordsPerCompactionAbortCheck, MaxCompactionBytes);
+        bool isManual = overrun > HarmlessAbortOverrunBytes && spareBytes < (_compactions.IsSuspended ? 2 * overrun : overrun);
         if (!isManual)
             _compactions.Resume(_database);
         else if (!_compactions.IsSuspended)
@@ -59,13 +59,13 @@ public sealed partial class TableStore
     /// <summary>Runs the compactions that <see cref="AllowCompactions"/> has taken from RocksDB. Blocks; calls must not overlap.</summary>
     public void CompactIfDue()
     {
-        using DatabaseLease lease = _database.Lease();
+        using DatabasePin pin = _database.Pin();
         if (_compactsManually && IsDue(Family.Changelog))
             _compactions.TryCompact(_database, Family.Changelog);
         if (_compactsManually && (_hasUncompactedDeletes || IsDue(Family.Data)) && _compactions.TryCompact(_database, Family.Data))
             _hasUncompactedDeletes = false;
 
-        bool IsDue(Family family) => _database.Files().Count(file => file.Family == family && file.Level == 0) >= LevelZeroTrigger;
+        bool IsDue(Family family) => _database.ListFiles().Count(file => file.Family == family && file.Level == 0) >= LevelZeroTrigger;
     }
 
     /// <summary>Copies a closed table without its history and deleted keys. This changes the source, so pass a checkpoint.</summary>

@@ -19,24 +19,24 @@ public sealed partial class TableStore
     {
         ArgumentNullException.ThrowIfNull(freeBytes);
         if (_outdatedFiles is { Count: 0 } || Damage is not null) return false;
-        using DatabaseLease lease = _database.Lease();
-        List<LiveFile> files = _database.Files();
-        _outdatedFiles ??= UnpartitionedFiles.Find(Directory, files);
+        using DatabasePin pin = _database.Pin();
+        List<LiveFile> files = _database.ListFiles();
+        _outdatedFiles ??= UnpartitionedSstFinder.Find(Directory, files);
         _outdatedFiles.IntersectWith(files.Select(static file => file.Name));
         // The filters of level 0 are pinned in the cache. Its files get their turn if RocksDB moves them down.
-        LiveFile next = files.Find(file => file.Level > 0 && _outdatedFiles.Contains(file.Name));
-        if (next == default || next.Bytes > freeBytes() / 2) return false;
+        LiveFile nextFile = files.Find(file => file.Level > 0 && _outdatedFiles.Contains(file.Name));
+        if (nextFile == default || nextFile.Bytes > freeBytes() / 2) return false;
         try
         {
             // A rewrite that met a damaged block would stop the node. This check only marks the table for repair.
-            VerifyFile(next.Number, Path.Combine(scratchDirectory, Path.GetRandomFileName()));
+            VerifyFile(nextFile.Number, Path.Combine(scratchDirectory, Path.GetRandomFileName()));
         }
         catch (StorageException)
         {
             return false;
         }
 
-        _database.TryMerge([next]);
+        _database.TryMerge([nextFile]);
         return true;
     }
 }

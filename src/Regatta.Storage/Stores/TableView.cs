@@ -7,12 +7,12 @@ namespace Regatta.Storage.Stores;
 /// <summary>Base class for point and range reads of a table's database, with or without a RocksDB snapshot.</summary>
 internal abstract class TableView(TableDatabase database) : ITableView
 {
-    private int _cursors;
-    private bool _released;
+    private int _openCursorCount;
+    private bool _isReleased;
 
     public abstract long Revision { get; }
 
-    public CancellationToken Ending => database.Ending;
+    public CancellationToken Closing => database.Closing;
 
     /// <summary>The handle of the RocksDB snapshot, or 0 if this view reads the latest data.</summary>
     internal virtual nint Snapshot => 0;
@@ -23,35 +23,35 @@ internal abstract class TableView(TableDatabase database) : ITableView
 
     public bool TryGetHeader(ReadOnlySpan<byte> key, out RecordHeader header)
     {
-        Enter();
+        PinDatabase();
         try
         {
-            using PinnedValue found = database.Get(Family.Data, ReadOptions, key);
-            header = found.Found ? ValueRecord.Decode(found.Bytes, key, database.Directory, out _) : default;
-            return found.Found;
+            using PinnedValue record = database.Get(Family.Data, ReadOptions, key);
+            header = record.Found ? ValueRecord.Decode(record.Bytes, key, database.Directory, out _) : default;
+            return record.Found;
         }
         finally
         {
-            Leave();
+            UnpinDatabase();
         }
     }
 
     public bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value)
     {
-        Enter();
+        PinDatabase();
         try
         {
-            using PinnedValue found = database.Get(Family.Data, ReadOptions, key);
+            using PinnedValue record = database.Get(Family.Data, ReadOptions, key);
             value = default;
             header = default;
-            if (!found.Found) return false;
-            header = ValueRecord.Decode(found.Bytes, key, database.Directory, out ReadOnlySpan<byte> stored);
+            if (!record.Found) return false;
+            header = ValueRecord.Decode(record.Bytes, key, database.Directory, out ReadOnlySpan<byte> stored);
             value = Copy(stored);
             return true;
         }
         finally
         {
-            Leave();
+            UnpinDatabase();
         }
     }
 
@@ -60,28 +60,28 @@ internal abstract class TableView(TableDatabase database) : ITableView
         if (range.IsSingle) return PointCursor.Of(this, range.Start);
         bool bounded = range.Kind == KeyRangeKind.Interval;
         if (bounded && range.Start.Span.SequenceCompareTo(range.End.Span) >= 0) return PointCursor.Empty;
-        Enter();
-        _cursors++;
+        PinDatabase();
+        _openCursorCount++;
         return new RangeCursor(this, database, range.Start.Span, bounded ? range.End.Span : default, bounded);
     }
 
-    /// <inheritdoc cref="ReplacedCursor"/>
-    internal ITableCursor ScanReplaced(KeyRange range, long revision, Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> value)
+    /// <inheritdoc cref="OldVersionCursor"/>
+    internal ITableCursor ScanReplaced(
+        KeyRange range, long revision, Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> readValue)
     {
         if (range.IsEmpty) return PointCursor.Empty;
-        Enter();
-        _cursors++;
-        return new ReplacedCursor(this, database, range, revision, value);
+        PinDatabase();
+        _openCursorCount++;
+        return new OldVersionCursor(this, database, range, revision, readValue);
     }
 
     public abstract void Dispose();
 
-    /// <summary>Called when one of this view's cursors is disposed. Releases the view if it is disposed and has no other cursor.</summary>
-    internal void CursorClosed()
+    internal void OnCursorClosed()
     {
-        _cursors--;
-        Leave();
-        if (_released && _cursors == 0) Release();
+        _openCursorCount--;
+        UnpinDatabase();
+        if (_isReleased && _openCursorCount == 0) Release();
     }
 
     internal static ReadOnlyMemory<byte> Copy(ReadOnlySpan<byte> value)
@@ -92,20 +92,19 @@ internal abstract class TableView(TableDatabase database) : ITableView
         return copy;
     }
 
-    /// <summary>Releases the view now if it has no open cursors, and otherwise when the last one is disposed.</summary>
     protected void ReleaseWhenUnused()
     {
-        if (_released) return;
-        _released = true;
-        if (_cursors == 0) Release();
+        if (_isReleased) return;
+        _isReleased = true;
+        if (_openCursorCount == 0) Release();
     }
 
-    protected void ThrowIfReleased() => ObjectDisposedException.ThrowIf(_released, this);
+    protected void ThrowIfReleased() => ObjectDisposedException.ThrowIf(_isReleased, this);
 
-    /// <summary>Keeps the database open until <see cref="Leave"/>.</summary>
-    protected abstract void Enter();
+    /// <summary>Keeps the database open until <see cref="UnpinDatabase"/>.</summary>
+    protected abstract void PinDatabase();
 
-    protected abstract void Leave();
+    protected abstract void UnpinDatabase();
 
     protected abstract void Release();
 }

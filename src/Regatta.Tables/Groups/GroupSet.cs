@@ -13,34 +13,33 @@ internal sealed class GroupSet
 
     public IEnumerable<TableGroup> Running => Slots.Select(static slot => slot.Group?.Current).OfType<TableGroup>();
 
-    /// <summary>Returns the group with the given id, or null if it is not running on this node.</summary>
     public TableGroup? Find(long groupId) => _slots.GetValueOrDefault(groupId)?.Group?.Current;
 
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);
 
     /// <summary>Returns the <c>GroupSlot</c> of a running Raft group.</summary>
     /// <exception cref="TableClosedException">The group is not running on this node.</exception>
-    public GroupSlot RunningSlot(long groupId) =>
-        _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
+    public GroupSlot GetRunningSlot(long groupId) =>
+        _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunningError(groupId);
 
     /// <summary>
     /// Acquires the lock that serializes starting and stopping a group. Returns the group's <c>GroupSlot</c>, which is created if
-    /// necessary. The caller must release <c>GroupSlot.Lock</c>.
+    /// necessary. The caller must release <c>GroupSlot.LifecycleLock</c>.
     /// </summary>
     public async Task<GroupSlot> LockAsync(long groupId, CancellationToken cancellationToken)
     {
         while (true)
         {
             GroupSlot slot = _slots.GetOrAdd(groupId, static _ => new GroupSlot());
-            await slot.Lock.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await slot.LifecycleLock.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (_slots.GetValueOrDefault(groupId) == slot)
                 return slot;
-            slot.Lock.Release();
+            slot.LifecycleLock.Release();
         }
     }
 
     /// <summary>Removes a deleted group from the set. The caller must hold the group's lock (see <c>LockAsync</c>).</summary>
     public void Remove(long groupId) => _slots.TryRemove(groupId, out _);
 
-    public static TableClosedException NotRunning(long groupId) => new($"Group {groupId} does not run on this node.");
+    public static TableClosedException NotRunningError(long groupId) => new($"Group {groupId} does not run on this node.");
 }

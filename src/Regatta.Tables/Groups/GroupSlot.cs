@@ -5,48 +5,45 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// Holds one Raft group's running instance, storage and locks. The slot stays the same when the group is restarted. <c>Lock</c> serializes
-/// starting, restarting, stopping and deleting the group.
+/// Holds one Raft group's running instance, storage and locks. The slot stays the same when the group is restarted. <c>LifecycleLock</c>
+/// serializes starting, restarting, stopping and deleting the group.
 /// </summary>
 internal sealed class GroupSlot
 {
-    private volatile HostedGroup? _group;
+    private volatile RestartableGroup? _group;
 
-    public SemaphoreSlim Lock { get; } = new(1);
+    public SemaphoreSlim LifecycleLock { get; } = new(1);
 
-    /// <summary>The running group, or null if the group is not running.</summary>
-    public HostedGroup? Group
+    public RestartableGroup? Group
     {
         get => _group;
         set => _group = value;
     }
 
-    /// <summary>The settings with which the group was started.</summary>
     public GroupSpec? Spec { get; set; }
 
     /// <summary>The table's storage. It stays open while the group is restarted.</summary>
-    public StoredGroupState? State { get; set; }
+    public RocksGroupStorage? State { get; set; }
 
     /// <summary>The damage that kept the table from being opened, or null.</summary>
     public string? OpenFailure { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>The known damage to the table's files, or null.</summary>
     public string? Damage => Group is null ? OpenFailure : State?.Current.Damage;
 
     /// <summary>The timestamp from which the wait for another check of a damaged table counts.</summary>
-    public long? RecheckedAt { get; set; }
+    public long? DamageRecheckedAt { get; set; }
 
     /// <summary>The timestamp at which a repair has found that the upstream's history contradicts the group's log.</summary>
-    public long? ContradictedAt { get; set; }
+    public long? UpstreamConflictFoundAt { get; set; }
 
     /// <summary>Whether a repair may have left a download on disk, also before the node's start. False while a repair runs.</summary>
-    public bool MayHaveIdleDownload { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = true;
+    public bool MayHaveLeftoverDownload { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = true;
 
     /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
-    public SemaphoreSlim Staging { get; } = new(1);
+    public SemaphoreSlim SnapshotStagingLock { get; } = new(1);
 
     /// <summary>Held while a snapshot is fetched from the group's leader.</summary>
-    public SemaphoreSlim Fetching { get; } = new(1);
+    public SemaphoreSlim SnapshotFetchLock { get; } = new(1);
 
     /// <summary>Delays the next snapshot fetch from another node of the site after one has failed.</summary>
     public RetryGate CatchUpRetries { get; } = new(SnapshotFetch.NewBackoff());
@@ -55,31 +52,31 @@ internal sealed class GroupSlot
     public RetryGate StagingRetries { get; } = new(SnapshotFetch.NewBackoff());
 
     /// <summary>The replacement of this node's diverged copy of the table, or null if none is under way.</summary>
-    public HistoryReplacement? Replacement { get; set; }
+    public HistoryReplacement? DivergedCopyReplacement { get; set; }
 
     /// <summary>Cancelled when the group is deleted, to abort any snapshot fetch in progress.</summary>
-    public CancellationTokenSource Dropped { get; } = new();
+    public CancellationTokenSource DropCancellation { get; } = new();
 
     /// <summary>
     /// Cancels the group's snapshot fetches and waits for them to end. Then runs <paramref name="action"/> while new fetches are blocked.
     /// </summary>
-    public async Task EndFetchesAsync(Action action)
+    public async Task CancelFetchesAndRunAsync(Action action)
     {
-        await Dropped.CancelAsync().ConfigureAwait(false);
-        await Staging.WaitAsync(CancellationToken.None).ConfigureAwait(false);
-        await Fetching.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        await DropCancellation.CancelAsync().ConfigureAwait(false);
+        await SnapshotStagingLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        await SnapshotFetchLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
         try
         {
             await Task.Run(action, CancellationToken.None).ConfigureAwait(false);
         }
         finally
         {
-            Fetching.Release();
-            Staging.Release();
+            SnapshotFetchLock.Release();
+            SnapshotStagingLock.Release();
         }
     }
 }
 
 /// <summary>The replacement of a diverged table with one leader's snapshot, which can take several fetches.</summary>
-/// <param name="Since">The timestamp of the first fetch from that leader.</param>
-internal sealed record HistoryReplacement(long LeaderNodeId, long Since);
+/// <param name="StartedAt">The timestamp of the first fetch from that leader.</param>
+internal sealed record HistoryReplacement(long LeaderNodeId, long StartedAt);

@@ -13,9 +13,9 @@ namespace Regatta.Tables.Groups;
 /// The other nodes vote in this election even though their leader is alive. If the target's log is incomplete, it gets no votes and the
 /// term does not change. See the Raft dissertation, section 3.10.
 /// </remarks>
-internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus, long groupId, Batcher batcher, Applier applier)
+internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus, long groupId, ProposalBatcher batcher, Applier applier)
 {
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
     private int _isRunning;
 
@@ -25,19 +25,19 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
     {
         if (!context.Members.Ids.Contains(nodeId))
             return $"Node {nodeId} does not belong to this site.";
-        long began = context.Time.GetTimestamp();
-        string whyNot = "The table has no leader that this node can reach.";
+        long startedAt = context.Time.GetTimestamp();
+        string error = "The table has no leader that this node can reach.";
         while (consensus.LeaderNodeId != nodeId)
         {
-            if (consensus.Leads)
-                whyNot = await TransferLeadershipAsync(nodeId, cancellationToken).ConfigureAwait(false) ?? whyNot;
-            else if (consensus.LeaderNodeId is var leader && leader != 0 && context.Members.Peer(leader) is { } peer)
-                whyNot = await AskAsync(peer, nodeId, cancellationToken).ConfigureAwait(false) ?? whyNot;
+            if (consensus.IsLeader)
+                error = await TransferLeadershipAsync(nodeId, cancellationToken).ConfigureAwait(false) ?? error;
+            else if (consensus.LeaderNodeId is var leader && leader != 0 && context.Members.GetPeer(leader) is { } peer)
+                error = await RequestTransferAsync(peer, nodeId, cancellationToken).ConfigureAwait(false) ?? error;
             if (consensus.LeaderNodeId == nodeId)
                 break;
-            if (context.Time.GetElapsedTime(began) >= context.Options.LeaderTimeout)
-                return whyNot;
-            await Task.Delay(AskAgain, context.Time, cancellationToken).ConfigureAwait(false);
+            if (context.Time.GetElapsedTime(startedAt) >= context.Options.LeaderWaitTimeout)
+                return error;
+            await Task.Delay(RetryDelay, context.Time, cancellationToken).ConfigureAwait(false);
         }
 
         return null;
@@ -50,9 +50,9 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
     /// </returns>
     public async Task<string?> TransferLeadershipAsync(long nodeId, CancellationToken cancellationToken)
     {
-        if (!consensus.Leads)
+        if (!consensus.IsLeader)
             return "This node is not the table's leader.";
-        if (context.Members.Peer(nodeId) is not { } peer)
+        if (context.Members.GetPeer(nodeId) is not { } peer)
             return null;
         if (!peer.IsConnected)
             return $"Node {nodeId} is not reachable.";
@@ -60,12 +60,12 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
             return "A leadership transfer is already in progress.";
         try
         {
-            batcher.Hold();
+            batcher.Pause();
             // Pending entries finish only when they are applied, so do not wait for them if the table's files hang.
-            TimeSpan timeout = context.Options.CampaignTimeout;
-            if (applier.BusyTime < timeout)
+            TimeSpan timeout = context.Options.TransferCampaignTimeout;
+            if (applier.CurrentBatchDuration < timeout)
                 await batcher.DrainAsync().WaitAsync(timeout, context.Time, cancellationToken).ConfigureAwait(false);
-            return await consensus.HandOverAsync(peer, cancellationToken).ConfigureAwait(false);
+            return await consensus.TransferLeadershipAsync(peer, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is TimeoutException or PeerUnavailableException or PeerCallException or InvalidDataException)
         {
@@ -78,14 +78,14 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         }
     }
 
-    private async Task<string?> AskAsync(IPeer leader, long nodeId, CancellationToken cancellationToken)
+    private async Task<string?> RequestTransferAsync(IPeer leader, long nodeId, CancellationToken cancellationToken)
     {
         try
         {
             ReadOnlyMemory<byte> reply = await leader
-                .CallAsync(groupId, PeerMethod.Transfer, PeerMessages.Numbers(nodeId), cancellationToken)
-                .WaitAsync(context.Options.LeaderTimeout, context.Time, cancellationToken).ConfigureAwait(false);
-            return PeerMessages.DecodeOutcome(reply).Reason;
+                .CallAsync(groupId, PeerMethod.Transfer, PeerMessageCodec.EncodeNumbers(nodeId), cancellationToken)
+                .WaitAsync(context.Options.LeaderWaitTimeout, context.Time, cancellationToken).ConfigureAwait(false);
+            return PeerMessageCodec.DecodeOutcome(reply).Reason;
         }
         catch (Exception e) when (e is TimeoutException or PeerUnavailableException or PeerCallException or InvalidDataException)
         {

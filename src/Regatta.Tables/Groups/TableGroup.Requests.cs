@@ -7,20 +7,21 @@ namespace Regatta.Tables.Groups;
 // This part serves writes, linearizable reads and views at an exact revision. A follower forwards writes and ReadIndex to the leader.
 internal sealed partial class TableGroup
 {
-    public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
+    public ValueTask<ViewWithChainHash?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
         _applier.OpenViewAsync(revision, cancellationToken);
 
-    public async ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken)
+    public async ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken)
     {
-        if (_fault is not null || _context.FailStop.Cause is not null || !Leads() || _consensus.LastQuorumContact() is not { } contact)
+        if (_fault is not null || _context.FailStop.Cause is not null || !IsLeader()
+            || _consensus.GetLastQuorumContact() is not { } contact)
             return null;
-        await _progress.WaitForIndexAsync(_entries.Commit, cancellationToken).ConfigureAwait(false);
+        await _progress.WaitForIndexAsync(_log.CommitIndex, cancellationToken).ConfigureAwait(false);
         return contact;
     }
 
     public async Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken)
     {
-        for (long index = _progress.Index; Reader.Compacted < revision; index = _progress.Index)
+        for (long index = _progress.Index; Reader.CompactRevision < revision; index = _progress.Index)
             await _progress.WaitForIndexAsync(index + 1, cancellationToken).ConfigureAwait(false);
     }
 
@@ -28,13 +29,12 @@ internal sealed partial class TableGroup
     {
         TableClosedException failure = new(reason);
         _progress.Fail(failure);
-        _views.Fail(failure);
+        _viewRequests.Fail(failure);
     }
 
-    /// <summary>Whether this node is the group's Raft leader.</summary>
-    public bool Leads() => _consensus.Leads;
+    public bool IsLeader() => _consensus.IsLeader;
 
-    private ValueTask<ProposalOutcome> ProposeAsLeaderAsync(TableCommand command, CancellationToken cancellationToken) => Leads()
+    private ValueTask<ProposalOutcome> ProposeAsLeaderAsync(TableCommand command, CancellationToken cancellationToken) => IsLeader()
         ? _batcher.ProposeAsync(command, cancellationToken)
         : new ValueTask<ProposalOutcome>(
             ProposalOutcome.Failed(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written."));
@@ -43,21 +43,21 @@ internal sealed partial class TableGroup
     /// Proposes a command locally or forwards it to the leader. Retries after a leader change if the command is known to have had no
     /// effect.
     /// </summary>
-    private async ValueTask<ProposalOutcome> ProposeAnywhereAsync(TableCommand command, CancellationToken cancellationToken)
+    private async ValueTask<ProposalOutcome> ProposeOrForwardAsync(TableCommand command, CancellationToken cancellationToken)
     {
-        long began = _context.Time.GetTimestamp();
+        long startedAt = _context.Time.GetTimestamp();
         while (true)
         {
-            if (Leads())
+            if (IsLeader())
             {
-                ProposalOutcome here = await _batcher.ProposeAsync(command, cancellationToken).ConfigureAwait(false);
-                bool isMoved = here.Failure == GroupFailure.NoLeader && _fault is null;
-                if (!isMoved || _context.Time.GetElapsedTime(began) >= _context.Options.LeaderTimeout)
-                    return here;
+                ProposalOutcome localOutcome = await _batcher.ProposeAsync(command, cancellationToken).ConfigureAwait(false);
+                bool hasLostLeadership = localOutcome.Failure == GroupFailure.NoLeader && _fault is null;
+                if (!hasLostLeadership || _context.Time.GetElapsedTime(startedAt) >= _context.Options.LeaderWaitTimeout)
+                    return localOutcome;
             }
 
-            if (await _leader.ProposeAsync(command, Leads, cancellationToken).ConfigureAwait(false) is { } elsewhere)
-                return elsewhere;
+            if (await _forwarder.ProposeAsync(command, IsLeader, cancellationToken).ConfigureAwait(false) is { } outcome)
+                return outcome;
         }
     }
 
@@ -66,17 +66,19 @@ internal sealed partial class TableGroup
     /// the log's files, and to the table's data and changelog. A node that catches up receives them faster than the level follows.
     /// </summary>
     public bool IsOutOfSpace => !_spec.IgnoresFullDisk && _context.Disk is { Level: not DiskLevel.Normal } disk
-        && (disk.Level == DiskLevel.Full || disk.FreeBytes - (4 * UnflushedBytes) < disk.LeastBytes);
+        && (disk.Level == DiskLevel.Full || disk.FreeBytes - (4 * UnflushedBytes) < disk.MinFreeBytes);
 
     /// <summary>Returns why a command would be refused for lack of disk space now, or null. Cheap while no disk is low.</summary>
-    public string? DiskRefusal(TableCommand command) =>
-        _context.Disks.IsAnyLow ? _context.Disks.Refusal(_spec.WorstDiskLevel(command, Inspect().Bytes)) : null;
+    public string? GetDiskRefusal(TableCommand command) =>
+        _context.Disks.IsAnyLow
+            ? _context.Disks.GetWriteRefusalReason(_spec.GetWorstAllowedDiskLevel(command, ReadStoreStatus().Bytes))
+            : null;
 
-    private ProposalOutcome? Refusal(TableCommand command)
+    private ProposalOutcome? GetProposalRefusal(TableCommand command)
     {
         if (_context.FailStop.Cause is { } cause)
             return ProposalOutcome.Failed(GroupFailure.Stopped, $"The node is stopping after a failure; nothing was written. {cause}");
-        if (DiskRefusal(command) is { } refusal)
+        if (GetDiskRefusal(command) is { } refusal)
             return ProposalOutcome.Failed(GroupFailure.DiskFull, refusal);
         return _fault is { } fault ? ProposalOutcome.Failed(GroupFailure.NoLeader, fault) : null;
     }
@@ -84,20 +86,20 @@ internal sealed partial class TableGroup
     /// <summary>
     /// Waits until this node can serve a linearizable read. A leader confirms its leadership; a follower asks the leader for a read index.
     /// </summary>
-    private async Task<BarrierOutcome> CatchUpAsync()
+    private async Task<BarrierOutcome> WaitForReadIndexAsync()
     {
         if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)
             return new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.");
-        using TimeLimit deadline = new(_context.Options.BarrierTimeout, _context.Time, _stopToken, _context.FailStop.Token);
+        using TimeLimit deadline = new(_context.Options.ReadBarrierTimeout, _context.Time, _stopToken, _context.FailStop.FailureToken);
         try
         {
             while (true)
             {
-                BarrierOutcome outcome = await _leader.ReadIndexAsync(Leads, deadline.Token).ConfigureAwait(false)
-                    ?? await _leaderBarrier.WaitAsync(deadline.Token).ConfigureAwait(false);
+                BarrierOutcome outcome = await _forwarder.ReadIndexAsync(IsLeader, deadline.Token).ConfigureAwait(false)
+                    ?? await _leadershipCheckBarrier.WaitAsync(deadline.Token).ConfigureAwait(false);
                 // Reaching the read index is not enough if this node's copy has diverged from the leader's, so check that too.
                 if (outcome.Succeeded)
-                    await _history.ConfirmAsync(deadline.Token).ConfigureAwait(false);
+                    await _historyCheck.WaitForLeaderMatchAsync(deadline.Token).ConfigureAwait(false);
                 // "Cancelled" here means that the deadline shared by all waiting reads has passed, not that a caller cancelled.
                 if (outcome.Failure == GroupFailure.Cancelled)
                     deadline.Token.ThrowIfCancellationRequested();
@@ -110,26 +112,26 @@ internal sealed partial class TableGroup
         {
             return _stopToken.IsCancellationRequested || _context.FailStop.Cause is not null
                 ? new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.")
-                : new BarrierOutcome(GroupFailure.NoLeader, _leader.NoLeader());
+                : new BarrierOutcome(GroupFailure.NoLeader, _forwarder.DescribeNoLeader());
         }
     }
 
-    private async Task<BarrierOutcome> ConfirmAsync()
+    private async Task<BarrierOutcome> ConfirmLeadershipAsync()
     {
         if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)
             return new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.");
         if (_fault is { } fault)
             return new BarrierOutcome(GroupFailure.NoLeader, fault);
-        using TimeLimit deadline = new(_context.Options.BarrierTimeout, _context.Time, _stopToken, _context.FailStop.Token);
+        using TimeLimit deadline = new(_context.Options.ReadBarrierTimeout, _context.Time, _stopToken, _context.FailStop.FailureToken);
         try
         {
-            if (!_consensus.Leads)
+            if (!_consensus.IsLeader)
                 return new BarrierOutcome(GroupFailure.NoLeader, "This node is not the table's leader.");
             if (!await _consensus.ConfirmLeadershipAsync(deadline.Token).ConfigureAwait(false))
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
             // Read the commit index only after confirming leadership. Until then, the index might not cover entries from earlier terms, or
             // an entry that followers have applied while the leader is still syncing it to disk.
-            await _progress.WaitForIndexAsync(_entries.Commit, deadline.Token).ConfigureAwait(false);
+            await _progress.WaitForIndexAsync(_log.CommitIndex, deadline.Token).ConfigureAwait(false);
             return default;
         }
         catch (OperationCanceledException)
@@ -137,7 +139,7 @@ internal sealed partial class TableGroup
             return _stopToken.IsCancellationRequested || _context.FailStop.Cause is not null
                 ? new BarrierOutcome(GroupFailure.Stopped, "The table's group has stopped.")
                 : new BarrierOutcome(
-                    GroupFailure.NoLeader, $"Leadership was not confirmed within {_context.Options.BarrierTimeout.TotalSeconds} s.");
+                    GroupFailure.NoLeader, $"Leadership was not confirmed within {_context.Options.ReadBarrierTimeout.TotalSeconds} s.");
         }
     }
 }

@@ -5,11 +5,10 @@ using Regatta.Storage;
 
 namespace Regatta.Tables.Groups;
 
-// This part of the class shuts the group down.
 internal sealed partial class TableGroup
 {
     /// <summary>How long a stop waits for running reads. Long enough to finish a checkpoint or a key count on a slow disk.</summary>
-    private static readonly TimeSpan ReleaseTime = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan ReaderDrainTimeout = TimeSpan.FromSeconds(30);
 
     /// <summary>
     /// Stops the group, flushes the table so that the next start is fast, and closes the table's storage. Waits at most 30 seconds for
@@ -19,18 +18,18 @@ internal sealed partial class TableGroup
     {
         if (await StopAsync().ConfigureAwait(false) && _context.FailStop.Cause is null)
             FlushAtStop();
-        _state.Dispose();
-        await ReleaseAsync().ConfigureAwait(false);
+        _groupStorage.Dispose();
+        await WaitForReadersAsync().ConfigureAwait(false);
     }
 
     /// <summary>
     /// Stops the group without flushing, because the table is about to be deleted. There is no need to wait for running reads, because open
     /// files stay readable after they are deleted.
     /// </summary>
-    public async ValueTask DiscardAsync()
+    public async ValueTask StopWithoutFlushAsync()
     {
         await StopAsync().ConfigureAwait(false);
-        _state.Dispose();
+        _groupStorage.Dispose();
     }
 
     /// <summary>
@@ -40,28 +39,28 @@ internal sealed partial class TableGroup
     /// <returns>False if the group was already stopped.</returns>
     public async ValueTask<bool> StopAsync()
     {
-        await _maintenance.WaitAsync().ConfigureAwait(false);
+        await _maintenanceLock.WaitAsync().ConfigureAwait(false);
         try
         {
             if (_disposed)
                 return false;
             _disposed = true;
             _batcher.Close(GroupFailure.Stopped, "The table's group is stopping; nothing was written.");
-            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !AwaitsSnapshot)
-                await DrainAsync().ConfigureAwait(false);
+            if (_context.FailStop.Cause is null && _fault is null && !_applier.IsSuspended && !IsAwaitingSnapshot)
+                await DrainProposalsAsync().ConfigureAwait(false);
             await _stopping.CancelAsync().ConfigureAwait(false);
             await _consensus.DisposeAsync().ConfigureAwait(false);
             _applier.Stop();
-            _entries.Abandon("the table's group has stopped");
+            _log.AbandonProposals("the table's group has stopped");
             FailWaiters("The table's group has stopped.");
             await _batcher.DrainAsync().ConfigureAwait(false);
-            await SettleAsync().ConfigureAwait(false);
+            await WaitForLogSyncAsync().ConfigureAwait(false);
             _stopping.Dispose();
             return true;
         }
         finally
         {
-            _maintenance.Release();
+            _maintenanceLock.Release();
         }
     }
 
@@ -70,11 +69,11 @@ internal sealed partial class TableGroup
     /// Without this wait, the writes could reach the disk after the group has restarted and appended newer entries. The next start would
     /// then mistake the stale entries for valid ones.
     /// </remarks>
-    private async Task SettleAsync()
+    private async Task WaitForLogSyncAsync()
     {
         try
         {
-            await _context.Log.Settled().WaitAsync(_context.FailStop.Token).ConfigureAwait(false);
+            await _context.Log.WaitForSyncAsync().WaitAsync(_context.FailStop.FailureToken).ConfigureAwait(false);
         }
         catch (Exception) when (_context.FailStop.Cause is not null)
         {
@@ -83,11 +82,11 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>Waits, with a time limit, until all reads have ended, so that the table's files can be moved or reopened.</summary>
-    private async Task ReleaseAsync()
+    private async Task WaitForReadersAsync()
     {
         try
         {
-            await _state.Closed.WaitAsync(ReleaseTime, _context.Time, _context.FailStop.Token).ConfigureAwait(false);
+            await _groupStorage.Closed.WaitAsync(ReaderDrainTimeout, _context.Time, _context.FailStop.FailureToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is TimeoutException or OperationCanceledException)
         {
@@ -99,8 +98,8 @@ internal sealed partial class TableGroup
     {
         try
         {
-            if (_state.Store.Applied.Index > _flusher.Flushed && _state.HasRoomToFlush)
-                _state.Flush();
+            if (_groupStorage.Store.Applied.Index > _flusher.FlushedIndex && _groupStorage.HasSpaceToFlush)
+                _groupStorage.Flush();
         }
         catch (StorageException e)
         {
@@ -110,11 +109,12 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>Waits until the proposed entries are applied. Gives up after a timeout, because the disk may hang.</summary>
-    private async Task DrainAsync()
+    private async Task DrainProposalsAsync()
     {
         try
         {
-            await FinishAsync().WaitAsync(_context.Options.BarrierTimeout, _context.Time, _context.FailStop.Token).ConfigureAwait(false);
+            await WaitForPendingWritesAsync().WaitAsync(_context.Options.ReadBarrierTimeout, _context.Time, _context.FailStop.FailureToken)
+                .ConfigureAwait(false);
         }
         catch (Exception e) when (e is TimeoutException or OperationCanceledException or TableClosedException)
         {
@@ -123,10 +123,10 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>Waits until pending entries are applied, not just committed, because only then do their proposers get results.</summary>
-    private async Task FinishAsync()
+    private async Task WaitForPendingWritesAsync()
     {
         await _batcher.DrainAsync().ConfigureAwait(false);
-        await _progress.WaitForIndexAsync(_entries.Commit, CancellationToken.None).ConfigureAwait(false);
+        await _progress.WaitForIndexAsync(_log.CommitIndex, CancellationToken.None).ConfigureAwait(false);
     }
 
     [LoggerMessage(Level = LogLevel.Warning,

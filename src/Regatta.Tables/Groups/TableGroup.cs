@@ -19,150 +19,150 @@ internal sealed partial class TableGroup : ITableGroup
 {
     private readonly GroupSpec _spec;
     private readonly GroupContext _context;
-    private readonly IGroupState _state;
-    private readonly EntryLog _entries;
+    private readonly IGroupStorage _groupStorage;
+    private readonly EntryLog _log;
     private readonly AppliedProgress _progress;
-    private readonly ViewRequests _views;
+    private readonly RevisionViewRequests _viewRequests;
     private readonly Applier _applier;
-    private readonly Batcher _batcher;
-    private readonly ReadBarrier _siteBarrier;
-    private readonly ReadBarrier _leaderBarrier;
+    private readonly ProposalBatcher _batcher;
+    private readonly ReadBarrier _readIndexBarrier;
+    private readonly ReadBarrier _leadershipCheckBarrier;
     private readonly IConsensus _consensus;
-    private readonly LeaderCalls _leader;
+    private readonly LeaderForwarder _forwarder;
     private readonly LeaderTransfer _transfer;
-    private readonly HistoryCheck _history;
+    private readonly HistoryCheck _historyCheck;
     private readonly CancellationTokenSource _stopping = new();
     private readonly CancellationToken _stopToken;
-    private readonly SemaphoreSlim _maintenance = new(1);
+    private readonly SemaphoreSlim _maintenanceLock = new(1);
     private readonly GroupFlusher _flusher;
     private readonly ILogger _logger;
     private volatile string? _fault;
     private bool _disposed;
 
-    private TableGroup(GroupSpec spec, GroupContext context, IGroupState state, EntryLog entries, bool isCompared)
+    private TableGroup(GroupSpec spec, GroupContext context, IGroupStorage state, EntryLog log, bool isVerified)
     {
         AppliedState applied = state.Store.Applied;
         _spec = spec;
         _context = context;
-        _state = state;
-        _entries = entries;
+        _groupStorage = state;
+        _log = log;
         _stopToken = _stopping.Token;
         _logger = context.Loggers.CreateLogger<TableGroup>();
         _progress = new AppliedProgress(applied.Index, applied.Revision);
-        _views = new ViewRequests(state.Store);
+        _viewRequests = new RevisionViewRequests(state.Store);
         _applier = new Applier(
-            entries, state, _progress, _views, context.FailStop, spec.Name, context.Site(), context.Options.ApplyBytes,
-            index => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, 0, index)))
+            log, state, _progress, _viewRequests, context.FailStop, spec.Name, context.GetSiteId(), context.Options.MaxApplyBatchBytes,
+            index => context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, 0, index)))
         {
-            Throttle = context.Throttle,
+            WaitForMemtableRoom = context.WaitForMemtableRoom,
         };
-        _flusher = new GroupFlusher(entries, state, context.Options, context.Time);
-        _entries.OnCommit = () =>
+        _flusher = new GroupFlusher(log, state, context.Options, context.Time);
+        _log.OnCommit = () =>
         {
             _applier.Schedule();
-            context.Changed(spec.GroupId);
+            context.OnCommitOrMemberChange(spec.GroupId);
         };
-        _history = new HistoryCheck(
+        _historyCheck = new HistoryCheck(
             spec,
             context,
             state.Store,
-            entries,
+            log,
             () => LeaderNodeId,
-            Leads,
-            term => _consensus!.AcknowledgedIn(term),
-            (leader, least) => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, leader, least) { IsOtherHistory = true }),
-            () => context.HistoryAgrees(spec.GroupId),
-            isCompared);
-        _consensus = context.Consensus.Create(new GroupReplica(spec.GroupId, entries, _progress)
+            IsLeader,
+            term => _consensus!.GetAckedIndex(term),
+            (leader, minIndex) =>
+                context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, leader, minIndex) { HasDiverged = true }),
+            () => context.OnHistoryVerified(spec.GroupId),
+            isVerified);
+        _consensus = context.Consensus.Create(new GroupReplica(spec.GroupId, log, _progress)
         {
-            Flushed = () => _flusher.Flushed,
-            Leaders = _history,
-            DefersElection = new CandidacyDelay(context.Disks, context.Options, context.Time).Applies,
+            GetFlushedIndex = () => _flusher.FlushedIndex,
+            DivergenceCheck = _historyCheck,
+            ShouldDeferElection = new LowDiskElectionDelay(context.Disks, context.Options, context.Time).ShouldDefer,
             // A node that is up to date goes on if the majority needs it: the leader then proposes only what a full disk accepts.
-            RefusesData = isBehind => IsOutOfSpace && (isBehind || context.Disks.OthersCanCommit),
-            NeedSnapshot = (leader, index) => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, leader, index)),
+            RefusesWritesOnFullDisk = isBehind => IsOutOfSpace && (isBehind || context.Disks.CanPeersCommit),
+            RequestSnapshot = (leader, index) => context.RequestSnapshot(new SnapshotCatchUpRequest(spec.GroupId, leader, index)),
         });
-        _batcher = new Batcher(
-            context.Options, context.Time, () => Reader.Revision, _consensus.ReplicateAsync, Refusal, _consensus.TellCommit,
+        _batcher = new ProposalBatcher(
+            context.Options, context.Time, () => Reader.Revision, _consensus.ReplicateAsync, GetProposalRefusal, _consensus.BroadcastCommit,
             _consensus.Schedule);
-        _leaderBarrier = new ReadBarrier(ConfirmAsync);
-        _siteBarrier = new ReadBarrier(CatchUpAsync);
-        LeadershipToken leadership = new();
-        _consensus.LeaderChanged += leadership.Begin;
-        _consensus.LeaderChanged += _ => context.LeaderChanged(spec.GroupId);
-        _leader = new LeaderCalls(spec.GroupId, context, () => LeaderNodeId, leadership, _progress, _stopToken);
+        _leadershipCheckBarrier = new ReadBarrier(ConfirmLeadershipAsync);
+        _readIndexBarrier = new ReadBarrier(WaitForReadIndexAsync);
+        LeaderChangeCancellation leadership = new();
+        _consensus.LeaderChanged += leadership.SetLeader;
+        _consensus.LeaderChanged += _ => context.OnLeaderChanged(spec.GroupId);
+        _forwarder = new LeaderForwarder(spec.GroupId, context, () => LeaderNodeId, leadership, _progress, _stopToken);
         _transfer = new LeaderTransfer(context, _consensus, spec.GroupId, _batcher, _applier);
-        HistoryVerifier judge = new(
-            state.Store, term => LeaderNodeId == context.NodeId && entries.Term == term, _leaderBarrier, () => _applier.Installed);
-        Endpoint = new GroupEndpoint(_consensus, entries, _progress, _transfer, judge, ProposeAsLeaderAsync, _leaderBarrier.WaitAsync);
+        HistoryVerifier verifier = new(
+            state.Store, term => LeaderNodeId == context.NodeId && log.Term == term, _leadershipCheckBarrier,
+            () => _applier.LastSnapshotInstallIndex);
+        Endpoint =
+            new GroupRpcHandler(_consensus, log, _progress, _transfer, verifier, ProposeAsLeaderAsync, _leadershipCheckBarrier.WaitAsync);
     }
 
     public long GroupId => _spec.GroupId;
 
     public GroupSpec Spec => _spec;
 
-    public ITableReader Reader => _state.Store;
+    public ITableReader Reader => _groupStorage.Store;
 
-    public long Term => _entries.Term;
+    public long Term => _log.Term;
 
     public long LeaderNodeId => _consensus.LeaderNodeId;
 
     public string? Fault => _fault ?? _context.FailStop.Cause;
 
-    public string? Withheld => _history.Withheld;
+    public string? UnavailableReason => _historyCheck.UnavailableReason;
 
     /// <summary>Whether the group's Raft instance has failed, so that the group must be restarted.</summary>
-    public bool IsBroken => _fault is not null && _context.FailStop.Cause is null;
+    public bool HasConsensusFailed => _fault is not null && _context.FailStop.Cause is null;
 
     public GroupStatus Status
     {
         get
         {
-            LogBounds log = _entries.Bounds;
-            (long bytes, long oldest, string? fault) = Inspect();
+            LogBounds bounds = _log.Bounds;
+            (long bytes, long oldestRevision, string? fault) = ReadStoreStatus();
             return new GroupStatus(
-                GroupId, LeaderNodeId, Term, log.First, log.Last, log.Commit, _state.Store.Applied, _flusher.Flushed, log.Bytes, bytes,
-                oldest, fault);
+                GroupId, LeaderNodeId, Term, bounds.FirstIndex, bounds.LastIndex, bounds.CommitIndex, _groupStorage.Store.Applied,
+                _flusher.FlushedIndex, bounds.Bytes, bytes, oldestRevision, fault);
         }
     }
 
     /// <summary>Approximate bytes in the table's write buffers.</summary>
     public long UnflushedBytes => _flusher.UnflushedBytes;
 
-    /// <summary>Age of the oldest unflushed write.</summary>
-    public TimeSpan UnflushedFor => _flusher.UnflushedFor;
+    public TimeSpan UnflushedAge => _flusher.UnflushedAge;
 
-    /// <inheritdoc cref="Applier.BusyTime"/>
-    public TimeSpan ApplyBusyTime => _applier.BusyTime;
+    /// <inheritdoc cref="Applier.CurrentBatchDuration"/>
+    public TimeSpan CurrentApplyDuration => _applier.CurrentBatchDuration;
 
-    /// <summary>Handles the RPCs that other nodes send to this group.</summary>
-    internal GroupEndpoint Endpoint { get; }
+    internal GroupRpcHandler Endpoint { get; }
 
-    /// <summary>The group's log.</summary>
-    internal EntryLog Entries => _entries;
+    internal EntryLog Log => _log;
 
     /// <summary>
     /// Opens the group's log, checks that it matches the table's storage, and starts the group. Takes ownership of the storage, even if the
     /// start fails.
     /// </summary>
-    /// <param name="isCompared">
+    /// <param name="isVerified">
     /// Whether this node's copy is already known to match a Raft leader's history. See <see cref="HistoryCheck"/>.
     /// </param>
-    /// <param name="first">
+    /// <param name="initialMembers">
     /// The initial members of a new group. Null to use the members recorded in the log, or else the site's original nodes.
     /// </param>
     /// <exception cref="InvalidDataException">The log is damaged, or does not match the table's applied state.</exception>
     public static async Task<TableGroup> StartAsync(
-        GroupSpec spec, GroupContext context, IGroupState state, bool isCompared, GroupMembers? first = null)
+        GroupSpec spec, GroupContext context, IGroupStorage state, bool isVerified, GroupMembers? initialMembers = null)
     {
         TableGroup? group = null;
         try
         {
-            EntryLog entries = new(context.Log, spec.GroupId);
-            entries.Open(state.Store.Applied);
-            if (first is not null)
-                await entries.BeginAsync(first).ConfigureAwait(false);
-            group = new TableGroup(spec, context, state, entries, isCompared);
+            EntryLog log = new(context.Log, spec.GroupId);
+            log.Open(state.Store.Applied);
+            if (initialMembers is not null)
+                await log.BootstrapAsync(initialMembers).ConfigureAwait(false);
+            group = new TableGroup(spec, context, state, log, isVerified);
             await group.StartAsync().ConfigureAwait(false);
             return group;
         }
@@ -177,10 +177,12 @@ internal sealed partial class TableGroup : ITableGroup
     }
 
     public ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken) =>
-        _context.Members.IsAlone ? _batcher.ProposeAsync(command, cancellationToken) : ProposeAnywhereAsync(command, cancellationToken);
+        _context.Members.IsSingleNode
+            ? _batcher.ProposeAsync(command, cancellationToken)
+            : ProposeOrForwardAsync(command, cancellationToken);
 
     public ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken) =>
-        (_context.Members.IsAlone ? _leaderBarrier : _siteBarrier).WaitAsync(cancellationToken);
+        (_context.Members.IsSingleNode ? _leadershipCheckBarrier : _readIndexBarrier).WaitAsync(cancellationToken);
 
     public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) =>
         _transfer.MoveAsync(nodeId, cancellationToken);
@@ -195,7 +197,7 @@ internal sealed partial class TableGroup : ITableGroup
     {
         foreach (long node in nodes)
         {
-            if (!Leads() || await _transfer.TransferLeadershipAsync(node, cancellationToken).ConfigureAwait(false) is null)
+            if (!IsLeader() || await _transfer.TransferLeadershipAsync(node, cancellationToken).ConfigureAwait(false) is null)
                 return;
         }
     }
@@ -204,48 +206,47 @@ internal sealed partial class TableGroup : ITableGroup
     public void Abort(string cause)
     {
         _batcher.Close(GroupFailure.Stopped, $"The node is stopping after a failure; nothing was written. {cause}");
-        _entries.Abandon("the node is stopping after a failure");
+        _log.AbandonProposals("the node is stopping after a failure");
         FailWaiters($"The node is stopping after a failure. {cause}");
     }
 
-    /// <summary>The Raft instance that replicates the group's log.</summary>
     internal IConsensus Consensus => _consensus;
 
-    /// <inheritdoc cref="HistoryCheck.Tick"/>
-    public bool CheckHistory(long now) => _history.Tick(now);
+    /// <inheritdoc cref="HistoryCheck.StartCheckIfDue"/>
+    public bool CheckDivergenceIfDue(long now) => _historyCheck.StartCheckIfDue(now);
 
     /// <summary>
     /// Whether the next entry to apply installs a snapshot that this node does not have yet. Periodic maintenance retries the entry.
     /// </summary>
-    public bool AwaitsSnapshot => _applier.IsStalled;
+    public bool IsAwaitingSnapshot => _applier.IsAwaitingSnapshot;
 
-    /// <inheritdoc cref="HistoryCheck.DiffersFrom"/>
-    public bool DiffersFrom(long leader) => _history.DiffersFrom(leader);
+    /// <inheritdoc cref="HistoryCheck.HasDivergedFrom"/>
+    public bool HasDivergedFrom(long leader) => _historyCheck.HasDivergedFrom(leader);
 
     /// <summary>
     /// Resumes applying the log. Call it after fetching a snapshot, because the next entry may be waiting to install that snapshot.
     /// </summary>
-    public void Resume() => _applier.Schedule();
+    public void ResumeApplying() => _applier.Schedule();
 
     /// <inheritdoc cref="Applier.IsSuspended"/>
     public void SuspendApplying(bool isSuspended) => _applier.IsSuspended = isSuspended;
 
     /// <summary>Runs periodic maintenance: flushes the table and compacts its log if needed, and checks the group's health.</summary>
     /// <remarks>A single node flushes a new epoch at once, because its repairs need files that prove that another site leads.</remarks>
-    public Task MaintainAsync() => MaintainAsync(flush: _context.Members.IsAlone ? _flusher.HasUnflushedEpoch : _spec.FlushesAtOnce);
+    public Task MaintainAsync() => MaintainAsync(flush: _context.Members.IsSingleNode ? _flusher.HasUnflushedEpoch : _spec.FlushesEagerly);
 
-    public async Task FlushIfAloneAsync(CancellationToken cancellationToken)
+    public async Task FlushIfSingleNodeAsync(CancellationToken cancellationToken)
     {
-        if (!_context.Members.IsAlone || _state.Store.Applied.Index <= _flusher.Flushed)
+        if (!_context.Members.IsSingleNode || _groupStorage.Store.Applied.Index <= _flusher.FlushedIndex)
             return;
-        await _context.Flushing.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await _context.ReplicationFlushLock.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             await Task.Run(FlushAsync, cancellationToken).ConfigureAwait(false);
         }
         finally
         {
-            _context.Flushing.Release();
+            _context.ReplicationFlushLock.Release();
         }
     }
 
@@ -261,38 +262,38 @@ internal sealed partial class TableGroup : ITableGroup
     /// <returns>False if the log was not compacted because the group has stopped.</returns>
     public async Task<bool> TryCompactLogAsync()
     {
-        long applied = _state.Store.Applied.Index;
+        long applied = _groupStorage.Store.Applied.Index;
         await MaintainAsync(flush: true, retainsLog: false).ConfigureAwait(false);
-        return _entries.Snapshot.Index >= applied;
+        return _log.Snapshot.Index >= applied;
     }
 
     private async Task MaintainAsync(bool flush, bool retainsLog = true)
     {
-        await _maintenance.WaitAsync().ConfigureAwait(false);
+        await _maintenanceLock.WaitAsync().ConfigureAwait(false);
         try
         {
             if (_disposed || _context.FailStop.Cause is not null)
                 return;
-            if (_state.BackgroundError is { } error)
+            if (_groupStorage.BackgroundError is { } error)
             {
                 _context.FailStop.Trigger($"The database of table '{_spec.Name}' (group {GroupId}) failed in the background: {error}");
                 return;
             }
 
-            Supervise();
-            if (_applier.IsStalled)
-                Resume();
+            CheckConsensusHealth();
+            if (_applier.IsAwaitingSnapshot)
+                ResumeApplying();
             // A single-node site retains no flushed entries, because it has no followers that could need them.
-            retainsLog &= !_context.Members.IsAlone;
+            retainsLog &= !_context.Members.IsSingleNode;
             // Retained entries take space twice when the log's files are compacted. Only a leader sends them to others.
-            int divisor = _context.Disk.Level == DiskLevel.Normal ? 1 : Leads() ? 4 : 16;
-            long forPeer = _context.Disk.Level == DiskLevel.Normal ? _flusher.RetainedForSnapshot : 0;
-            if (_state.HasRoomToFlush)
+            int divisor = _context.Disk.Level == DiskLevel.Normal ? 1 : IsLeader() ? 4 : 16;
+            long catchUpBytes = _context.Disk.Level == DiskLevel.Normal ? _flusher.CatchUpRetentionBytes : 0;
+            if (_groupStorage.HasSpaceToFlush)
                 await _flusher.RunAsync(
-                    flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? Math.Max(forPeer, retain / divisor) : 0))
+                    flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? Math.Max(catchUpBytes, retain / divisor) : 0))
                     .ConfigureAwait(false);
-            if (_state.CompactChangelog())
-                _context.Changed(GroupId);
+            if (_groupStorage.CompactChangelog())
+                _context.OnCommitOrMemberChange(GroupId);
         }
         catch (Exception e)
         {
@@ -300,15 +301,15 @@ internal sealed partial class TableGroup : ITableGroup
         }
         finally
         {
-            _maintenance.Release();
+            _maintenanceLock.Release();
         }
     }
 
-    private (long Bytes, long Oldest, string? Fault) Inspect()
+    private (long Bytes, long Oldest, string? Fault) ReadStoreStatus()
     {
         try
         {
-            return (_state.Bytes, _state.OldestRevision, Fault ?? Withheld);
+            return (_groupStorage.Bytes, _groupStorage.OldestRevision, Fault ?? UnavailableReason);
         }
         catch (TableClosedException)
         {
@@ -319,20 +320,20 @@ internal sealed partial class TableGroup : ITableGroup
 
     private async Task StartAsync()
     {
-        long last = _entries.Last;
+        long lastIndex = _log.LastIndex;
         // In a single-node group, this node becomes leader at once and commits its whole log. Wait until the log is applied, so that reads
         // see all writes acknowledged before the restart. A larger group skips the wait, because its commit index is unknown until it has a
         // leader.
         if (await _consensus.StartAsync(_stopToken).ConfigureAwait(false))
-            await AppliedAsync(last).ConfigureAwait(false);
-        LogStarted(_spec.Name, GroupId, Term, _progress.Index, last);
+            await WaitForAppliedAsync(lastIndex).ConfigureAwait(false);
+        LogStarted(_spec.Name, GroupId, Term, _progress.Index, lastIndex);
     }
 
-    private async Task AppliedAsync(long index)
+    private async Task WaitForAppliedAsync(long index)
     {
         try
         {
-            await _progress.WaitForIndexAsync(index, _context.FailStop.Token).ConfigureAwait(false);
+            await _progress.WaitForIndexAsync(index, _context.FailStop.FailureToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (_context.FailStop.Cause is { } cause)
         {
@@ -343,14 +344,14 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>
     /// Checks whether the Raft instance has failed. If so, records the fault and fails pending writes, which would otherwise wait forever.
     /// </summary>
-    private void Supervise()
+    private void CheckConsensusHealth()
     {
-        if (_fault is not null || _consensus.FindFault() is not { } found)
+        if (_fault is not null || _consensus.FindFault() is not { } error)
             return;
-        string fault = $"The Raft group of table '{_spec.Name}' {found}";
+        string fault = $"The Raft group of table '{_spec.Name}' {error}";
         _fault = fault;
         LogFault(_spec.Name, GroupId, fault);
-        _entries.Abandon("the table's group is broken");
+        _log.AbandonProposals("the table's group is broken");
     }
 
     [LoggerMessage(Level = LogLevel.Information,

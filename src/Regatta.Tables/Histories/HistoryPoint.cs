@@ -14,7 +14,7 @@ namespace Regatta.Tables.Histories;
 /// <param name="Index">Raft index of the last entry applied.</param>
 internal readonly record struct HistoryPoint(long Term, long Index, long Revision, ChainHash Chain)
 {
-    private const int Fields = 5;
+    private const int FieldCount = 5;
 
     public static HistoryPoint Of(long term, in AppliedState applied) => new(term, applied.Index, applied.Revision, applied.Chain);
 
@@ -22,15 +22,15 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
     {
         Span<byte> chain = stackalloc byte[ChainHash.Bytes];
         Chain.WriteTo(chain);
-        return PeerMessages.Numbers(Term, Index, Revision, BinaryPrimitives.ReadInt64LittleEndian(chain),
+        return PeerMessageCodec.EncodeNumbers(Term, Index, Revision, BinaryPrimitives.ReadInt64LittleEndian(chain),
             BinaryPrimitives.ReadInt64LittleEndian(chain[sizeof(long)..]));
     }
 
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static HistoryPoint Decode(ReadOnlyMemory<byte> message)
     {
-        long[] numbers = PeerMessages.DecodeNumbers(message);
-        if (numbers.Length != Fields || numbers[2] < 0)
+        long[] numbers = PeerMessageCodec.DecodeNumbers(message);
+        if (numbers.Length != FieldCount || numbers[2] < 0)
             throw new InvalidDataException("A message between nodes is malformed: invalid history position.");
         Span<byte> chain = stackalloc byte[ChainHash.Bytes];
         BinaryPrimitives.WriteInt64LittleEndian(chain, numbers[3]);
@@ -38,10 +38,10 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
         return new HistoryPoint(numbers[0], numbers[1], numbers[2], ChainHash.ReadFrom(chain));
     }
 
-    public static byte[] EncodeVerdict(HistoryVerdict verdict) => PeerMessages.Numbers((long)verdict);
+    public static byte[] EncodeVerdict(HistoryVerdict verdict) => PeerMessageCodec.EncodeNumbers((long)verdict);
 
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
-    public static HistoryVerdict DecodeVerdict(ReadOnlyMemory<byte> message) => PeerMessages.DecodeNumber(message) switch
+    public static HistoryVerdict DecodeVerdict(ReadOnlyMemory<byte> message) => PeerMessageCodec.DecodeNumber(message) switch
     {
         (long)HistoryVerdict.Same => HistoryVerdict.Same,
         (long)HistoryVerdict.Different => HistoryVerdict.Different,

@@ -7,39 +7,39 @@ namespace Regatta.Tables.Histories;
 /// Answers another node's divergence check, normally on the Raft leader: is that node's applied state of a table part of this node's
 /// history? Thread-safe.
 /// </summary>
-/// <param name="leads">Returns whether this node is the leader in the given term.</param>
+/// <param name="isLeaderIn">Returns whether this node is the leader in the given term.</param>
 /// <param name="barrier">Confirms leadership with a quorum, and completes when everything committed before is applied here.</param>
-/// <param name="installed">
+/// <param name="getLastInstallIndex">
 /// Returns the index of the last Raft entry that installed a snapshot. States before that index cannot be compared.
 /// </param>
-internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> leads, ReadBarrier barrier, Func<long> installed)
+internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> isLeaderIn, ReadBarrier barrier, Func<long> getLastInstallIndex)
 {
     public async ValueTask<HistoryVerdict> VerifyAsync(HistoryPoint point, CancellationToken cancellationToken)
     {
         if (point.Term == 0)
             return Compare(store.Applied, point);
-        if (!leads(point.Term) || point.Index < installed())
+        if (!isLeaderIn(point.Term) || point.Index < getLastInstallIndex())
             return HistoryVerdict.Unknown;
-        AppliedState here = store.Applied;
-        if (here.Index < point.Index)
+        AppliedState local = store.Applied;
+        if (local.Index < point.Index)
         {
             // The follower has applied more entries than this leader. Use a read barrier to wait until the leader has applied all committed
             // entries. If it is still behind then, the histories have diverged.
-            if (!(await barrier.WaitAsync(cancellationToken).ConfigureAwait(false)).Succeeded || !leads(point.Term))
+            if (!(await barrier.WaitAsync(cancellationToken).ConfigureAwait(false)).Succeeded || !isLeaderIn(point.Term))
                 return HistoryVerdict.Unknown;
-            here = store.Applied;
-            if (here.Index < point.Index)
+            local = store.Applied;
+            if (local.Index < point.Index)
                 return HistoryVerdict.Different;
         }
 
-        return here.Index == point.Index && here.Revision != point.Revision ? HistoryVerdict.Different : Compare(here, point);
+        return local.Index == point.Index && local.Revision != point.Revision ? HistoryVerdict.Different : Compare(local, point);
     }
 
-    private HistoryVerdict Compare(in AppliedState here, in HistoryPoint point)
+    private HistoryVerdict Compare(in AppliedState local, in HistoryPoint point)
     {
-        if (point.Revision > here.Revision)
+        if (point.Revision > local.Revision)
             return HistoryVerdict.Different;
-        ChainRead read = store.ReadChain(point.Revision);
+        ChainHashLookup read = store.ReadChainHash(point.Revision);
         if (!read.Found)
             return HistoryVerdict.Unknown;
         return read.Chain == point.Chain ? HistoryVerdict.Same : HistoryVerdict.Different;

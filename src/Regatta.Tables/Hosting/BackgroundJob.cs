@@ -18,7 +18,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
     private readonly ITimer _timer;
     private volatile bool _isScheduled;
     private bool _isDisposed;
-    private TaskCompletionSource? _running;
+    private TaskCompletionSource? _currentRun;
 
     /// <param name="work">The job's work. It is run again if it returns true or throws.</param>
     public BackgroundJob(TimeSpan delay, Func<CancellationToken, Task<bool>> work, TimeProvider time, ILogger logger)
@@ -36,7 +36,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
             return;
         lock (_gate)
         {
-            if (!_isScheduled && _running is null && !_isDisposed)
+            if (!_isScheduled && _currentRun is null && !_isDisposed)
                 _timer.Change(_time.Align(_delay), Timeout.InfiniteTimeSpan);
             _isScheduled = true;
         }
@@ -45,12 +45,12 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
     /// <summary>Stops the job permanently. Cancels any run in progress and waits for it to end.</summary>
     public async ValueTask DisposeAsync()
     {
-        Task running;
+        Task currentRun;
         lock (_gate)
-            (_isDisposed, running) = (true, _running?.Task ?? Task.CompletedTask);
+            (_isDisposed, currentRun) = (true, _currentRun?.Task ?? Task.CompletedTask);
         await _stopping.CancelAsync().ConfigureAwait(false);
         await _timer.DisposeAsync().ConfigureAwait(false);
-        await running.ConfigureAwait(false);
+        await currentRun.ConfigureAwait(false);
         _stopping.Dispose();
     }
 
@@ -61,13 +61,13 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         {
             if (_isDisposed)
                 return;
-            (_isScheduled, _running) = (false, done);
+            (_isScheduled, _currentRun) = (false, done);
         }
 
-        bool again = true;
+        bool shouldRepeat = true;
         try
         {
-            again = await _work(_stopping.Token).ConfigureAwait(false);
+            shouldRepeat = await _work(_stopping.Token).ConfigureAwait(false);
         }
         catch (Exception e)
         {
@@ -77,7 +77,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
 
         lock (_gate)
         {
-            (_isScheduled, _running) = (_isScheduled || again, null);
+            (_isScheduled, _currentRun) = (_isScheduled || shouldRepeat, null);
             if (_isScheduled && !_isDisposed)
                 _timer.Change(_time.Align(_delay), Timeout.InfiniteTimeSpan);
         }

@@ -13,31 +13,32 @@ namespace Regatta.Tables.Hosting;
 internal sealed partial class CompactionGuard(GroupContext context, GroupSet groups)
 {
     private readonly ILogger _logger = context.Loggers.CreateLogger<CompactionGuard>();
-    private readonly RetryGate _retries = new(new Backoff(TimeSpan.FromSeconds(5), TimeSpan.FromMinutes(10), Random.Shared));
-    private bool _isSuspended;
-    private long _freeAtResume;
+    private readonly RetryGate _resumeRetryGate = new(new Backoff(TimeSpan.FromSeconds(5), TimeSpan.FromMinutes(10), Random.Shared));
+    private bool _areCompactionsSuspended;
+    private long _freeBytesAtResume;
 
     /// <summary>Call it after each measurement, from one thread. Blocks while compactions are being aborted.</summary>
-    public void Check(long free)
+    public void SuspendOrResumeCompactions(long free)
     {
-        long min = context.Disk.LeastBytes;
-        if (free < min - (min / 4))
+        long minFree = context.Disk.MinFreeBytes;
+        if (free < minFree - (minFree / 4))
         {
             ForEachStore(static store => store.SuspendCompactions());
-            if (_isSuspended)
+            if (_areCompactionsSuspended)
                 return;
-            _isSuspended = true;
-            _retries.RecordFailure(context.Time);
+            _areCompactionsSuspended = true;
+            _resumeRetryGate.RecordFailure(context.Time);
             LogSuspended(free >> 20);
         }
-        else if (_isSuspended && free >= min && (free >= _freeAtResume + min || _retries.IsOpen(context.Time)))
+        else if (_areCompactionsSuspended && free >= minFree
+            && (free >= _freeBytesAtResume + minFree || _resumeRetryGate.CanRetry(context.Time)))
         {
-            (_isSuspended, _freeAtResume) = (false, free);
+            (_areCompactionsSuspended, _freeBytesAtResume) = (false, free);
             LogResumed(free >> 20);
         }
 
-        if (!_isSuspended)
-            ForEachStore(store => store.AllowCompactions(free - min));
+        if (!_areCompactionsSuspended)
+            ForEachStore(store => store.AllowCompactions(free - minFree));
     }
 
     private void ForEachStore(Action<TableStore> action)

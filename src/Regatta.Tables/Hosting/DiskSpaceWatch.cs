@@ -8,78 +8,79 @@ namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Periodically measures free disk space and reports it to the other nodes. While space is low, it moves Raft leaderships away from this
-/// node and frees unused space in the Raft log. Tables free their own space in <see cref="StoredGroupState"/>.
+/// node and frees unused space in the Raft log. Tables free their own space in <see cref="RocksGroupStorage"/>.
 /// </summary>
 internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 {
     // With less free space, the node holds a reserve file and watches its compactions. One compaction writes at most about 1.6 GB.
-    private const long TightBytes = 4L << 30;
+    private const long CompactionGuardFreeBytes = 4L << 30;
 
-    private static readonly TimeSpan MoveInterval = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan ReleaseInterval = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan LeaderMoveInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan LogSpaceReleaseInterval = TimeSpan.FromSeconds(5);
 
-    private readonly Lock _measuring = new();
+    private readonly Lock _measureLock = new();
     private readonly GroupContext _context;
     private readonly ILogger _logger;
-    private readonly BackgroundJob _measure;
-    private readonly BackgroundJob _move;
-    private readonly BackgroundJob _release;
+    private readonly BackgroundJob _measureJob;
+    private readonly BackgroundJob _leaderMoveJob;
+    private readonly BackgroundJob _logSpaceReleaseJob;
     private readonly ManualResetEventSlim _stopping = new(initialState: false, spinCount: 0);
-    private readonly Action _guard;
-    private Task? _guarding;
+    private readonly Action _runCompactionGuard;
+    private Task? _compactionGuardTask;
 
     /// <summary>The Raft log's write count when we last asked the log to free disk space. We ask again only after further writes.</summary>
-    private long _releasedAt;
+    private long _logSyncCountAtLastRelease;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>
     /// <param name="root">The data directory.</param>
     public DiskSpaceWatch(GroupContext context, GroupSet groups, TimeSpan interval, string root)
     {
         _context = context;
-        _guard = () => Guard(new CompactionGuard(context, groups), root);
+        _runCompactionGuard = () => RunCompactionGuardLoop(new CompactionGuard(context, groups), root);
         _logger = context.Loggers.CreateLogger<DiskSpaceWatch>();
-        LeadershipMover mover = new(context.Disks, groups, context.Time);
-        _measure = new BackgroundJob(interval, _ => Task.FromResult(Measure()), context.Time, _logger);
-        _move = new BackgroundJob(MoveInterval, mover.RunAsync, context.Time, _logger);
-        _release = new BackgroundJob(ReleaseInterval, _ => Task.FromResult(ReleaseLogSpace(groups)), context.Time, _logger);
-        Measure();
+        LowDiskLeadershipMover mover = new(context.Disks, groups, context.Time);
+        _measureJob = new BackgroundJob(interval, _ => Task.FromResult(MeasureIsLow()), context.Time, _logger);
+        _leaderMoveJob = new BackgroundJob(LeaderMoveInterval, mover.RunAsync, context.Time, _logger);
+        _logSpaceReleaseJob =
+            new BackgroundJob(LogSpaceReleaseInterval, _ => Task.FromResult(ReleaseLogSpace(groups)), context.Time, _logger);
+        MeasureIsLow();
     }
 
-    public void OnWrite() => _measure.Schedule();
+    public void OnWrite() => _measureJob.Schedule();
 
     /// <summary>
     /// Measures free space and reports it to the other nodes. Call this every second even without writes, because other processes can fill
     /// the disk.
     /// </summary>
-    public Task ReportAsync()
+    public Task ReportToPeersAsync()
     {
-        Measure();
-        return _context.Disks.TellAsync();
+        MeasureIsLow();
+        return _context.Disks.ExchangeReportsAsync();
     }
 
     public async ValueTask DisposeAsync()
     {
-        await _measure.DisposeAsync().ConfigureAwait(false);
+        await _measureJob.DisposeAsync().ConfigureAwait(false);
         _stopping.Set();
-        await (_guarding ?? Task.CompletedTask).ConfigureAwait(false);
+        await (_compactionGuardTask ?? Task.CompletedTask).ConfigureAwait(false);
         _stopping.Dispose();
-        await _move.DisposeAsync().ConfigureAwait(false);
-        await _release.DisposeAsync().ConfigureAwait(false);
+        await _leaderMoveJob.DisposeAsync().ConfigureAwait(false);
+        await _logSpaceReleaseJob.DisposeAsync().ConfigureAwait(false);
     }
 
     /// <returns>True while space is low.</returns>
-    private bool Measure()
+    private bool MeasureIsLow()
     {
         DiskSpaceMonitor disk = _context.Disk;
         try
         {
-            lock (_measuring)
+            lock (_measureLock)
             {
-                if (disk.Measure())
+                if (disk.RefreshLevel())
                     LogLevelChanged(disk.Level, disk.FreeBytes >> 20, disk.LowWaterBytes >> 20);
-                if (disk.LowWaterBytes > 0 && disk.FreeBytes < TightBytes)
-                    _guarding ??= Task.Factory.StartNew(
-                        _guard, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+                if (disk.LowWaterBytes > 0 && disk.FreeBytes < CompactionGuardFreeBytes)
+                    _compactionGuardTask ??= Task.Factory.StartNew(
+                        _runCompactionGuard, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
             }
         }
         catch (IOException e)
@@ -89,23 +90,23 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 
         if (disk.Level == DiskLevel.Normal)
             return false;
-        _move.Schedule();
-        _release.Schedule();
+        _leaderMoveJob.Schedule();
+        _logSpaceReleaseJob.Schedule();
         return true;
     }
 
     /// <summary>Measures often enough for a disk that fills at 1 GB/s. It has its own thread, because a busy pool would be late.</summary>
-    private void Guard(CompactionGuard compactions, string root)
+    private void RunCompactionGuardLoop(CompactionGuard compactions, string root)
     {
         DiskSpaceMonitor disk = _context.Disk;
         bool hasFailed = false;
         do
         {
-            Measure();
+            MeasureIsLow();
             long free = disk.FreeBytes;
             try
             {
-                ReserveFile.Adjust(root, free, disk.LowWaterBytes);
+                DiskReserveFile.Adjust(root, free, disk.LowWaterBytes);
                 hasFailed = false;
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -115,7 +116,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
                 hasFailed = true;
             }
 
-            compactions.Check(free);
+            compactions.SuspendOrResumeCompactions(free);
         }
         while (!_stopping.Wait((int)Math.Clamp(disk.FreeBytes >> 20, 50, 1000)));
     }
@@ -124,28 +125,28 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     /// <returns>True while disk space is low.</returns>
     private bool ReleaseLogSpace(GroupSet groups)
     {
-        long groupCommits = _context.Log.GroupCommits;
+        long groupCommits = _context.Log.GroupCommitCount;
         bool isLow = _context.Disk.Level != DiskLevel.Normal;
         // The log writes its memtable to a file, allocates the next write-ahead log and a compaction's output, and copies its entries.
-        if (isLow && groupCommits != _releasedAt && _context.FailStop.Cause is null
-            && _context.Disk.HasRoomFor(
-                (3 * _context.Log.Options.WriteBufferBytes) + groups.Running.Sum(static group => group.Entries.Bounds.Bytes)))
+        if (isLow && groupCommits != _logSyncCountAtLastRelease && _context.FailStop.Cause is null
+            && _context.Disk.HasSpaceFor(
+                (3 * _context.Log.Options.WriteBufferBytes) + groups.Running.Sum(static group => group.Log.Bounds.Bytes)))
         {
-            _releasedAt = groupCommits;
+            _logSyncCountAtLastRelease = groupCommits;
             _context.Log.ReleaseSpace();
         }
 
         return isLow;
     }
 
-    private void LogLevelChanged(DiskLevel level, long free, long mark)
+    private void LogLevelChanged(DiskLevel level, long freeMib, long lowWaterMib)
     {
         if (level == DiskLevel.Normal)
-            LogNormal(free, mark);
+            LogNormal(freeMib, lowWaterMib);
         else if (level == DiskLevel.Low)
-            LogLow(free, mark);
+            LogLow(freeMib, lowWaterMib);
         else
-            LogFull(free, mark / 4);
+            LogFull(freeMib, lowWaterMib / 4);
     }
 
     [LoggerMessage(

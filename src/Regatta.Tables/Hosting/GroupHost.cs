@@ -33,62 +33,62 @@ public sealed class GroupHost : IGroupHost
     private readonly SiteNetwork? _network;
     private readonly LogRepair _logRepair;
     private readonly GroupLifecycle _lifecycle;
-    private readonly SnapshotServer _server;
-    private readonly SnapshotFetches _fetches;
+    private readonly SnapshotServer _snapshotServer;
+    private readonly SnapshotFetchLimiter _fetchLimiter;
     private readonly SnapshotStaging _staging;
     private readonly SnapshotCatchUp _catchUp;
-    private readonly DiskSpaceWatch _disks;
-    private readonly BackgroundJob _tick;
-    private readonly BackgroundJob? _members;
-    private readonly BackgroundJob? _heartbeats;
-    private readonly CancellationTokenRegistration _onFailure;
+    private readonly DiskSpaceWatch _diskWatch;
+    private readonly BackgroundJob _tickJob;
+    private readonly BackgroundJob? _membershipJob;
+    private readonly BackgroundJob? _heartbeatJob;
+    private readonly CancellationTokenRegistration _failStopRegistration;
     private int _disposed;
 
     private GroupHost(
-        NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext shared, SiteNetwork? network,
+        NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext baseContext, SiteNetwork? network,
         LogRepair logRepair)
     {
         (_directory, _environment, _network, _logRepair) = (directory, environment, network, logRepair);
-        GroupContext context = Context = shared with
+        GroupContext context = Context = baseContext with
         {
-            Site = () => directory.Identity.Site,
-            NeedSnapshot = OnSnapshotNeeded,
-            HistoryAgrees = OnHistoryAgrees,
-            Changed = OnChanged,
-            Throttle = () => Maintenance!.ThrottleAsync(),
-            LeaderChanged = OnLeaderChanged,
+            GetSiteId = () => directory.Identity.SiteId,
+            RequestSnapshot = OnSnapshotNeeded,
+            OnHistoryVerified = OnHistoryVerified,
+            OnCommitOrMemberChange = OnCommitOrMemberChange,
+            WaitForMemtableRoom = () => Maintenance!.WaitForMemtableRoomAsync(),
+            OnLeaderChanged = OnLeaderChanged,
         };
-        Site = network ?? (ISiteLink)new SingleNodeSite(context.NodeId);
-        Membership = new SiteMembership(context, network, () => directory.Identity.Store, Groups);
+        Site = network ?? (ISitePeerRpc)new SingleNodeSite(context.NodeId);
+        Membership = new SiteMembership(context, network, () => directory.Identity.StoreId, Groups);
         _lifecycle = new GroupLifecycle(directory, options, environment, context, Groups, Membership, network, _stopping.Token);
-        _server = new SnapshotServer(
-            context, Groups, new CompactedSnapshots(context, environment, _stopping.Token), options.SnapshotBytesPerSecond);
-        _fetches = new SnapshotFetches(context, options.Site?.SnapshotFetches ?? 1);
-        _staging = new SnapshotStaging(directory, environment, context, Groups, _fetches, _stopping.Token);
-        _catchUp = new SnapshotCatchUp(directory, context, Groups, _lifecycle, _fetches, _staging, _stopping.Token);
-        Repairs = new GroupRepairs(directory, environment, context, Groups, _lifecycle, _fetches);
-        Purges = new GroupPurges(directory, context, Groups, _server.Source, _catchUp);
-        _disks = new DiskSpaceWatch(context, Groups, options.DiskInterval, directory.Root);
+        _snapshotServer = new SnapshotServer(
+            context, Groups, new CompactedSnapshotFactory(context, environment, _stopping.Token), options.SnapshotBytesPerSecond);
+        _fetchLimiter = new SnapshotFetchLimiter(context, options.Site?.MaxSnapshotFetches ?? 1);
+        _staging = new SnapshotStaging(directory, environment, context, Groups, _fetchLimiter, _stopping.Token);
+        _catchUp = new SnapshotCatchUp(directory, context, Groups, _lifecycle, _fetchLimiter, _staging, _stopping.Token);
+        Repairs = new GroupRepairs(directory, environment, context, Groups, _lifecycle, _fetchLimiter);
+        Purges = new GroupPurges(directory, context, Groups, _snapshotServer.Source, _catchUp);
+        _diskWatch = new DiskSpaceWatch(context, Groups, options.DiskCheckInterval, directory.Root);
         Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle);
         ILogger logger = context.Loggers.CreateLogger<GroupHost>();
-        _tick = new BackgroundJob(TickInterval, _ => TickAsync(), context.Time, logger);
+        _tickJob = new BackgroundJob(TickInterval, _ => TickAsync(), context.Time, logger);
         if (network is not null)
         {
             TimeSpan interval = options.Groups.HeartbeatInterval;
-            _members = new BackgroundJob(
-                interval, new MembershipReconciler(context, Membership, network, Groups).PassAsync, context.Time, logger);
+            _membershipJob = new BackgroundJob(
+                interval, new MembershipReconciler(context, Membership, network, Groups).ReconcileAsync, context.Time, logger);
             if (options.Groups.Engine.NeedsPolling)
-                _heartbeats = new BackgroundJob(interval, _ => SendHeartbeatsAsync(), context.Time, logger);
+                _heartbeatJob = new BackgroundJob(interval, _ => SendHeartbeatsAsync(), context.Time, logger);
         }
 
-        _onFailure = context.FailStop.Token.UnsafeRegister(_ => _lifecycle.AbortAll(), null);
-        _tick.Schedule();
-        _heartbeats?.Schedule();
+        _failStopRegistration = context.FailStop.FailureToken.UnsafeRegister(_ => _lifecycle.AbortAll(), null);
+        _tickJob.Schedule();
+        _heartbeatJob?.Schedule();
     }
 
     public event Action<long>? LeaderChanged;
 
-    public ISiteLink Site { get; }
+    public ISitePeerRpc Site { get; }
 
     public SiteMembership Membership { get; }
 
@@ -100,19 +100,19 @@ public sealed class GroupHost : IGroupHost
 
     public IGroupRepairs Repairs { get; }
 
-    public IReadOnlyCollection<long> OnDisk => _lifecycle.OnDisk;
+    public IReadOnlyCollection<long> GroupsOnDisk => _lifecycle.GroupsOnDisk;
 
-    public Task<string> Failure => Context.FailStop.Failure;
+    public Task<string> FatalFailure => Context.FailStop.Failure;
 
-    public IReadOnlyList<NodeDisk> Disks => Context.Disks.Nodes;
+    public IReadOnlyList<NodeDiskStatus> Disks => Context.Disks.Nodes;
 
-    public string? DiskShortage => Context.Disks.Shortage(usesReserve: false);
+    public string? DiskShortage => Context.Disks.DescribeShortage(usesReserve: false);
 
-    public TimeSpan LogBusyTime => Context.Log.BusyTime;
+    public TimeSpan CurrentLogPassDuration => Context.Log.CurrentPassDuration;
 
-    public bool IsLogSlow => Context.Log.IsSlow;
+    public bool IsLogSlow => Context.Log.IsSyncSlow;
 
-    public IReadOnlyList<ReplacedState> Replaced => ReplacedHistory.All(_directory);
+    public IReadOnlyList<ReplacedCopy> ReplacedCopies => ReplacedHistory.ListAll(_directory);
 
     /// <summary>The dependencies that all groups share. Exposed so that tests can simulate a crash of the node.</summary>
     internal GroupContext Context { get; }
@@ -121,7 +121,7 @@ public sealed class GroupHost : IGroupHost
 
     internal GroupMaintenance Maintenance { get; }
 
-    public TimeSpan ApplyBusyTime(long groupId) => Groups.Find(groupId)?.ApplyBusyTime ?? TimeSpan.Zero;
+    public TimeSpan GetCurrentApplyDuration(long groupId) => Groups.Find(groupId)?.CurrentApplyDuration ?? TimeSpan.Zero;
 
     /// <summary>
     /// Opens the Raft log and connects to the site's other nodes, if there are any. Completes once this node has joined its site. The
@@ -139,22 +139,24 @@ public sealed class GroupHost : IGroupHost
         FailStop failStop = new();
         StorageEnvironment? environment = null;
         GroupHost? host = null;
-        GroupTrace? trace = null;
+        RaftEventTrace? trace = null;
         try
         {
-            if (!dir.IsInPlace)
-                await CopiedDirectory.SettleAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
+            if (!dir.IsOriginal)
+                await CopiedDirectoryStartup.KeepOrDiscardAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
             environment = new StorageEnvironment(options.Storage, time);
-            trace = options.TracePath is { } path ? GroupTrace.Open(path, dir.Identity.NodeId, options.Site?.Members.Count ?? 1) : null;
+            trace = options.RaftTraceDirectory is { } path
+                ? RaftEventTrace.Open(path, dir.Identity.NodeId, options.Site?.Members.Count ?? 1)
+                : null;
             LogRepair logRepair = new(dir, options, loggers, time);
             RaftLogStore log = await Task
                 .Run(() => logRepair.OpenAsync(failStop, trace, environment, cancellationToken), CancellationToken.None)
                 .ConfigureAwait(false);
             DiskSpaceMonitor disk = new(options.LowWaterBytes, () => FreeSpace.BytesAvailable(dir.Root));
-            disk.Measure();
+            disk.RefreshLevel();
             SiteNetwork? network =
                 options.Site is { } site ? new SiteNetwork(dir, site, options.Groups.Engine, options.Progress, loggers, time) : null;
-            SiteMembers members = network?.Members ?? SiteMembers.Alone(dir.Identity.NodeId);
+            SiteMembers members = network?.Members ?? SiteMembers.SingleNode(dir.Identity.NodeId);
             GroupContext context = new(dir.Identity.NodeId, members, log, dir.ScratchPath, failStop, disk, options.Groups, loggers, time);
             host = new GroupHost(dir, options, environment, context, network, logRepair);
             await host.JoinSiteAsync(cancellationToken).ConfigureAwait(false);
@@ -175,7 +177,7 @@ public sealed class GroupHost : IGroupHost
         }
     }
 
-    public IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table)
+    public IDisposable OpenReplacedCopy(ReplacedCopy replaced, out ITableReader table)
     {
         TableStore store = TableStore.Open(replaced.Path, TableStore.ReadFlushed(replaced.Path).Incarnation, _environment);
         table = store;
@@ -185,9 +187,9 @@ public sealed class GroupHost : IGroupHost
     public ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken) =>
         _lifecycle.StartAsync(spec, cancellationToken);
 
-    public bool HasUsableState(long groupId, bool withWholeLog) => _lifecycle.HasUsableState(groupId, withWholeLog);
+    public bool CanServeLocalCopy(long groupId, bool requireFlushedLog) => _lifecycle.CanServeLocalCopy(groupId, requireFlushedLog);
 
-    public bool MustFetch(long groupId) => _lifecycle.MustFetch(groupId);
+    public bool MustFetchBeforeStart(long groupId) => _lifecycle.MustFetchBeforeStart(groupId);
 
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group)
     {
@@ -200,106 +202,108 @@ public sealed class GroupHost : IGroupHost
     public ValueTask<string> QuarantineAsync(long groupId, long epoch, CancellationToken cancellationToken) =>
         _lifecycle.QuarantineAsync(groupId, epoch, cancellationToken);
 
-    public Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
-        _staging.StageAsync(groupId, remote, new SnapshotOpenRequest(0, leastRevision), copied, cancellationToken);
+    public Task<InstallCommand> StageRemoteSnapshotAsync(
+        long groupId, RemoteSiteCall remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        _staging.StageAsync(groupId, remote, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
 
     public Task<InstallCommand> StageFilesAsync(
-        long groupId, ITableFiles files, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
-        _staging.StageFilesAsync(groupId, files, new SnapshotOpenRequest(0, leastRevision), copied, cancellationToken);
+        long groupId, ISnapshotFileSet files, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        _staging.StageFilesAsync(groupId, files, new SnapshotOpenRequest(0, minRevision), sourceTable, cancellationToken);
 
-    public Task<InstallCommand> StageSmallerAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken) => _staging.StageAsync(
-            groupId, remote, new SnapshotOpenRequest(0, leastRevision, SnapshotOpenRequest.Compacted), copied: null, cancellationToken);
+    public Task<InstallCommand> StageCompactedAsync(
+        long groupId, RemoteSiteCall remote, long minRevision, CancellationToken cancellationToken) => _staging.StageAsync(
+            groupId, remote, new SnapshotOpenRequest(0, minRevision, SnapshotOpenRequest.CompactedSentinelHash), sourceTable: null,
+            cancellationToken);
 
-    public string? DiskRefusal(long groupId, TableCommand command) => Groups.Find(groupId)?.DiskRefusal(command);
+    public string? GetDiskRefusal(long groupId, TableCommand command) => Groups.Find(groupId)?.GetDiskRefusal(command);
 
-    public Task<ITableFiles> BuildAsync(
-        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
-        CancellationToken cancellationToken) => BuiltSnapshot.OfAsync(
+    public Task<ISnapshotFileSet> BuildSnapshotAsync(
+        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
+        CancellationToken cancellationToken) => BuiltSnapshot.BuildAsync(
             _directory.ScratchPath, incarnation, revision, epoch,
             pages.Select(page => DiskShortage is { } shortage
                 ? throw new IOException($"not enough disk space for the table's files: {shortage}")
                 : page),
             _environment, cancellationToken);
 
-    public Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken) =>
-        _server.CopyAsync(groupId, leastRevision, cancellationToken);
+    public Task<ISnapshotFileSet> CheckpointTableAsync(long groupId, long minRevision, CancellationToken cancellationToken) =>
+        _snapshotServer.CopyAsync(groupId, minRevision, cancellationToken);
 
-    public ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
-        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-        _server.ServeFilesAsync(asker, groupId, call, request, cancellationToken);
+    public ValueTask<ReadOnlyMemory<byte>> ServeSnapshotAsync(
+        Guid clientId, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+        _snapshotServer.ServeSnapshotAsync(clientId, groupId, call, request, cancellationToken);
 
     public async ValueTask DisposeAsync()
     {
         if (Interlocked.Exchange(ref _disposed, 1) != 0)
             return;
         await _stopping.CancelAsync().ConfigureAwait(false);
-        await _tick.DisposeAsync().ConfigureAwait(false);
-        if (_members is not null)
-            await _members.DisposeAsync().ConfigureAwait(false);
-        await _disks.DisposeAsync().ConfigureAwait(false);
+        await _tickJob.DisposeAsync().ConfigureAwait(false);
+        if (_membershipJob is not null)
+            await _membershipJob.DisposeAsync().ConfigureAwait(false);
+        await _diskWatch.DisposeAsync().ConfigureAwait(false);
         await Maintenance.DisposeAsync().ConfigureAwait(false);
         await _catchUp.DrainAsync().ConfigureAwait(false);
         await _staging.DrainAsync().ConfigureAwait(false);
         // Heartbeats continue until the leaderships are transferred, so that no node starts an election.
         await _lifecycle.TransferLeadershipAsync().ConfigureAwait(false);
-        if (_heartbeats is not null)
-            await _heartbeats.DisposeAsync().ConfigureAwait(false);
+        if (_heartbeatJob is not null)
+            await _heartbeatJob.DisposeAsync().ConfigureAwait(false);
         await _lifecycle.StopAllAsync().ConfigureAwait(false);
         if (_network is not null)
             await _network.DisposeAsync().ConfigureAwait(false);
-        await _server.DisposeAsync().ConfigureAwait(false);
-        await _onFailure.DisposeAsync().ConfigureAwait(false);
+        await _snapshotServer.DisposeAsync().ConfigureAwait(false);
+        await _failStopRegistration.DisposeAsync().ConfigureAwait(false);
         Context.Log.Dispose();
         Context.Log.Trace?.Dispose();
         _environment.Dispose();
         Context.FailStop.Dispose();
-        _fetches.Dispose();
+        _fetchLimiter.Dispose();
         _stopping.Dispose();
     }
 
     private Task JoinSiteAsync(CancellationToken cancellationToken) =>
         _network?.StartAsync(
-            new GroupRequests(Context, Groups, Membership, _staging), _server.Source, Context.Log, Context.Options, cancellationToken)
+            new GroupRequestRouter(Context, Groups, Membership, _staging), _snapshotServer.Source, Context.Log, Context.Options,
+            cancellationToken)
         ?? Task.CompletedTask;
 
-    private void OnSnapshotNeeded(SnapshotNeed need) => _catchUp.Begin(need);
+    private void OnSnapshotNeeded(SnapshotCatchUpRequest request) => _catchUp.Start(request);
 
-    private void OnHistoryAgrees(long groupId)
+    private void OnHistoryVerified(long groupId)
     {
         if (!Groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.State is not { } state)
             return;
-        slot.Replacement = null;
-        DivergedMark.Clear(state.Directory);
+        slot.DivergedCopyReplacement = null;
+        DivergenceMarker.Clear(state.Directory);
     }
 
-    private void OnChanged(long groupId)
+    private void OnCommitOrMemberChange(long groupId)
     {
         Maintenance.MarkDirty(groupId);
-        _disks.OnWrite();
-        _members?.Schedule();
+        _diskWatch.OnWrite();
+        _membershipJob?.Schedule();
     }
 
     private void OnLeaderChanged(long groupId)
     {
-        OnChanged(groupId);
+        OnCommitOrMemberChange(groupId);
         LeaderChanged?.Invoke(groupId);
     }
 
     private async Task<bool> TickAsync()
     {
-        if (Context.Log.BackgroundError() is { } error)
+        if (Context.Log.GetBackgroundError() is { } error)
             Context.FailStop.Trigger(error);
         if (Context.Log.Damage is { } damage)
             _logRepair.OnDamage(damage, Site, Context.FailStop);
         Maintenance.Tick();
         // Poll for membership changes, because a follower can receive one without an event being raised. Skip this if the site's membership
         // has never changed.
-        if (Membership.Catalogue?.Entries.NewestMembers is not null)
-            _members?.Schedule();
-        await _disks.ReportAsync().ConfigureAwait(false);
-        await _server.Source.SweepAsync().ConfigureAwait(false);
+        if (Membership.Catalogue?.Log.LatestMembers is not null)
+            _membershipJob?.Schedule();
+        await _diskWatch.ReportToPeersAsync().ConfigureAwait(false);
+        await _snapshotServer.Source.DeleteIdleSnapshotsAsync().ConfigureAwait(false);
         return true;
     }
 

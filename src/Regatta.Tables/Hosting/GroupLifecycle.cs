@@ -28,11 +28,11 @@ internal sealed partial class GroupLifecycle(
     /// <summary>The maximum number of groups that are stopped in parallel. Stopping a group can involve a flush.</summary>
     private const int StopParallelism = 8;
 
-    private static readonly TimeSpan TransferTime = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan LeaderTransferTimeout = TimeSpan.FromSeconds(3);
 
     private readonly ILogger _logger = context.Loggers.CreateLogger<GroupLifecycle>();
-    private readonly ConcurrentDictionary<long, byte> _onDisk = new(
-        context.Log.Groups().Union(Numbers(directory.TablesPath)).Union(Numbers(directory.SnapshotsPath))
+    private readonly ConcurrentDictionary<long, byte> _groupsOnDisk = new(
+        context.Log.ListGroups().Union(ListGroupIds(directory.TablesPath)).Union(ListGroupIds(directory.SnapshotsPath))
             .Select(static group => KeyValuePair.Create(group, (byte)0)));
 
     /// <inheritdoc cref="Repairs.IGroupRepairs.DamageFound"/>
@@ -41,8 +41,8 @@ internal sealed partial class GroupLifecycle(
     /// <inheritdoc cref="IGroupHost.Pins"/>
     public ChangelogPins Pins { get; } = new(context.Time);
 
-    /// <inheritdoc cref="IGroupHost.OnDisk"/>
-    public IReadOnlyCollection<long> OnDisk => [.. _onDisk.Keys.Order()];
+    /// <inheritdoc cref="IGroupHost.GroupsOnDisk"/>
+    public IReadOnlyCollection<long> GroupsOnDisk => [.. _groupsOnDisk.Keys.Order()];
 
     /// <inheritdoc cref="IGroupHost.StartAsync"/>
     public async ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken)
@@ -54,16 +54,16 @@ internal sealed partial class GroupLifecycle(
         {
             if (stopping.IsCancellationRequested)
                 throw new TableClosedException("The node is stopping.");
-            if (slot.Group is { } running)
-                return running;
+            if (slot.Group is { } group)
+                return group;
             // From here on the group may have files on disk, even if the start fails.
-            _onDisk.TryAdd(spec.GroupId, 0);
+            _groupsOnDisk.TryAdd(spec.GroupId, 0);
             // Use the thread pool, because opening a group reads and checks its whole log, and many groups are opened in parallel.
-            slot.Group = new HostedGroup(
+            slot.Group = new RestartableGroup(
                 await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
             slot.OpenFailure = null;
-            AbortIfFailed(slot.Group);
-            context.LeaderChanged(spec.GroupId);
+            AbortIfNodeFailed(slot.Group);
+            context.OnLeaderChanged(spec.GroupId);
             return slot.Group;
         }
         catch (StorageCorruptionException e)
@@ -73,24 +73,24 @@ internal sealed partial class GroupLifecycle(
         }
         finally
         {
-            slot.Lock.Release();
+            slot.LifecycleLock.Release();
         }
     }
 
-    /// <inheritdoc cref="IGroupHost.HasUsableState"/>
-    public bool HasUsableState(long groupId, bool withWholeLog)
+    /// <inheritdoc cref="IGroupHost.CanServeLocalCopy"/>
+    public bool CanServeLocalCopy(long groupId, bool requireFlushedLog)
     {
         try
         {
-            if (directory.IsCopy || StateOf(groupId) is not { } name)
+            if (directory.IsCopy || ReadCurrentCopyId(groupId) is not { } stateId)
                 return false;
-            string state = directory.States(groupId).PathOf(name);
-            AppliedState flushed = TableStore.ReadFlushed(state);
-            bool isUsable = flushed.Revision > 0 && !DivergedMark.IsIn(state);
-            if (isUsable && withWholeLog)
+            string statePath = directory.GetTableCopies(groupId).PathOf(stateId);
+            AppliedState flushed = TableStore.ReadFlushed(statePath);
+            bool isUsable = flushed.Revision > 0 && !DivergenceMarker.ExistsIn(statePath);
+            if (isUsable && requireFlushedLog)
             {
                 context.Log.Scan(groupId, flushed.Index + 1, long.MaxValue - 1,
-                    (_, record) => isUsable = LogRecord.IsConfiguration(record) || LogRecord.Payload(record).IsEmpty);
+                    (_, record) => isUsable = LogRecord.IsConfiguration(record) || LogRecord.GetPayload(record).IsEmpty);
             }
 
             return isUsable;
@@ -102,9 +102,10 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    /// <inheritdoc cref="IGroupHost.MustFetch"/>
-    public bool MustFetch(long groupId) =>
-        directory.Identity.State == NodeState.Recovering && !directory.States(groupId).Holds(StateOf(groupId) ?? TableStates.First);
+    /// <inheritdoc cref="IGroupHost.MustFetchBeforeStart"/>
+    public bool MustFetchBeforeStart(long groupId) =>
+        directory.Identity.State == NodeState.Recovering
+        && !directory.GetTableCopies(groupId).Contains(ReadCurrentCopyId(groupId) ?? TableCopyStore.InitialCopyId);
 
     /// <inheritdoc cref="IGroupHost.DropAsync"/>
     /// <remarks>
@@ -116,22 +117,22 @@ internal sealed partial class GroupLifecycle(
         GroupSlot slot = await groups.LockAsync(groupId, cancellationToken).ConfigureAwait(false);
         try
         {
-            if (slot.Group is { } running)
+            if (slot.Group is { } group)
             {
                 slot.Group = null;
-                await running.Current.DiscardAsync().ConfigureAwait(false);
+                await group.Current.StopWithoutFlushAsync().ConfigureAwait(false);
             }
 
             slot.OpenFailure = null;
             await context.Log.DropAsync(groupId).ConfigureAwait(false);
-            await slot.EndFetchesAsync(() => Remove(groupId)).ConfigureAwait(false);
-            _onDisk.TryRemove(groupId, out _);
+            await slot.CancelFetchesAndRunAsync(() => DeleteFiles(groupId)).ConfigureAwait(false);
+            _groupsOnDisk.TryRemove(groupId, out _);
             LogDropped(groupId);
         }
         finally
         {
             groups.Remove(groupId);
-            slot.Lock.Release();
+            slot.LifecycleLock.Release();
         }
     }
 
@@ -141,10 +142,10 @@ internal sealed partial class GroupLifecycle(
         GroupSlot slot = await groups.LockAsync(groupId, cancellationToken).ConfigureAwait(false);
         try
         {
-            if (slot.Group is { } running)
+            if (slot.Group is { } group)
             {
                 slot.Group = null;
-                await running.DisposeAsync().ConfigureAwait(false);
+                await group.DisposeAsync().ConfigureAwait(false);
                 if (epoch > 0 && slot.State is { Store.Revision: > 0 and var last } state)
                     new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
             }
@@ -153,13 +154,13 @@ internal sealed partial class GroupLifecycle(
             string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None)
                 .ConfigureAwait(false);
             // Delete partly fetched snapshots instead of quarantining them, because other nodes have the originals.
-            SnapshotPaths.RemoveAll(directory, groupId);
-            _onDisk.TryRemove(groupId, out _);
+            SnapshotDownloadPaths.RemoveAll(directory, groupId);
+            _groupsOnDisk.TryRemove(groupId, out _);
             return target;
         }
         finally
         {
-            slot.Lock.Release();
+            slot.LifecycleLock.Release();
         }
     }
 
@@ -170,58 +171,58 @@ internal sealed partial class GroupLifecycle(
     /// <param name="change">Modifies the stopped group. Returns true if the resulting data is known to match a leader's history.</param>
     public async Task RestartAsync(GroupSlot slot, Func<TableGroup, bool> change)
     {
-        Exception? refused = null;
-        await slot.Lock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        Exception? changeError = null;
+        await slot.LifecycleLock.WaitAsync(CancellationToken.None).ConfigureAwait(false);
         try
         {
             if (slot.Group is not { } group || context.FailStop.Cause is not null || stopping.IsCancellationRequested)
                 return;
-            TableGroup stopped = group.Current;
-            await group.SwapAsync(
+            TableGroup oldGroup = group.Current;
+            await group.RestartAsync(
                 async () =>
                 {
-                    bool isCompared = false;
+                    bool isVerified = false;
                     try
                     {
-                        isCompared = change(stopped);
+                        isVerified = change(oldGroup);
                     }
                     catch (Exception e)
                     {
-                        refused = e;
+                        changeError = e;
                     }
 
-                    return await TableGroup.StartAsync(slot.Spec!, context, slot.State!, isCompared).ConfigureAwait(false);
+                    return await TableGroup.StartAsync(slot.Spec!, context, slot.State!, isVerified).ConfigureAwait(false);
                 },
                 // Stop the node if the restart fails, because it would otherwise serve only some of its tables.
-                e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(refused ?? e).Message}"))
+                e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(changeError ?? e).Message}"))
                     .ConfigureAwait(false);
-            AbortIfFailed(group);
-            context.LeaderChanged(group.GroupId);
+            AbortIfNodeFailed(group);
+            context.OnLeaderChanged(group.GroupId);
         }
         finally
         {
-            slot.Lock.Release();
+            slot.LifecycleLock.Release();
         }
 
-        if (refused is not null)
-            ExceptionDispatchInfo.Throw(refused);
+        if (changeError is not null)
+            ExceptionDispatchInfo.Throw(changeError);
     }
 
     /// <summary>Deletes what repairs have downloaded, once the table is intact. An ordinary snapshot may have replaced it.</summary>
     public void DeleteRepairDownload(GroupSlot slot)
     {
-        if (!slot.MayHaveIdleDownload || !slot.Fetching.Wait(0, CancellationToken.None))
+        if (!slot.MayHaveLeftoverDownload || !slot.SnapshotFetchLock.Wait(0, CancellationToken.None))
             return;
         try
         {
-            if (slot is not { MayHaveIdleDownload: true, Damage: null })
+            if (slot is not { MayHaveLeftoverDownload: true, Damage: null })
                 return;
-            slot.MayHaveIdleDownload = false;
-            SnapshotPaths.OfRepair(directory, slot.Spec!.GroupId).Remove();
+            slot.MayHaveLeftoverDownload = false;
+            SnapshotDownloadPaths.ForRepair(directory, slot.Spec!.GroupId).Remove();
         }
         finally
         {
-            slot.Fetching.Release();
+            slot.SnapshotFetchLock.Release();
         }
     }
 
@@ -230,7 +231,7 @@ internal sealed partial class GroupLifecycle(
     {
         try
         {
-            await RestartAsync(slot, static group => group.Withheld is null).ConfigureAwait(false);
+            await RestartAsync(slot, static group => group.UnavailableReason is null).ConfigureAwait(false);
             LogRestarted(slot.Spec!.Name, slot.Spec.GroupId);
         }
         catch (Exception e)
@@ -246,25 +247,24 @@ internal sealed partial class GroupLifecycle(
     /// </summary>
     public async Task TransferLeadershipAsync()
     {
-        if (context.Members.IsAlone || context.FailStop.Cause is not null)
+        if (context.Members.IsSingleNode || context.FailStop.Cause is not null)
             return;
-        using CancellationTokenSource limit = new(TransferTime, context.Time);
+        using CancellationTokenSource timeout = new(LeaderTransferTimeout, context.Time);
         try
         {
-            await Task.WhenAll(groups.Running.Select(group => group.TransferLeadershipAsync(context.Disks.Successors, limit.Token)))
+            await Task.WhenAll(
+                groups.Running.Select(group => group.TransferLeadershipAsync(context.Disks.LeaderTransferCandidates, timeout.Token)))
                 .ConfigureAwait(false);
         }
         catch (OperationCanceledException)
         {
-            LogTransferIncomplete(TransferTime.TotalSeconds);
+            LogTransferIncomplete(LeaderTransferTimeout.TotalSeconds);
         }
     }
 
-    /// <summary>Stops all groups permanently.</summary>
     public Task StopAllAsync() => Parallel.ForEachAsync(
         groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism }, (slot, _) => new ValueTask(StopAsync(slot)));
 
-    /// <summary>Fails the waiting calls of all groups, because the node must stop.</summary>
     public void AbortAll()
     {
         string cause = context.FailStop.Cause ?? "";
@@ -275,15 +275,15 @@ internal sealed partial class GroupLifecycle(
 
     private async Task<TableGroup> OpenGroupAsync(GroupSlot slot, GroupSpec spec, CancellationToken cancellationToken)
     {
-        bool isLost = MustFetch(spec.GroupId);
-        if (isLost && network is not null)
+        bool mustFetch = MustFetchBeforeStart(spec.GroupId);
+        if (mustFetch && network is not null)
         {
             // Recovery can wait for other nodes indefinitely, so cancel it when the host closes or the disk fails.
-            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(
-                cancellationToken, stopping, context.FailStop.Token);
+            using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(
+                cancellationToken, stopping, context.FailStop.FailureToken);
             try
             {
-                await network.Recovery.RunAsync(spec, () => membership.Begins(spec.GroupId), any.Token).ConfigureAwait(false);
+                await network.Recovery.RunAsync(spec, () => membership.CanStartEmpty(spec.GroupId), linked.Token).ConfigureAwait(false);
             }
             catch (OperationCanceledException) when (context.FailStop.Cause is { } cause)
             {
@@ -292,33 +292,34 @@ internal sealed partial class GroupLifecycle(
         }
 
         // A missing first state would otherwise be created empty, and then the log would seem to be at fault.
-        TableStates states = directory.States(spec.GroupId);
-        if (context.Log.ReadHardState(spec.GroupId) is { SnapshotIndex: > 0, State: var name } && states.Names.Count == 0)
-            throw StoredGroupState.Missing(spec, states.PathOf(name));
-        GroupMembers? first = StateOf(spec.GroupId) is null ? membership.FirstOf(spec.GroupId) : null;
-        slot.State = StoredGroupState.Open(
-            spec, directory, StateOf(spec.GroupId), environment,
-            spec.KeepsOldChanges ? options.Changelog with { Age = null } : options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
-        slot.State.Pinned = () => Pins.Oldest(spec.GroupId);
+        TableCopyStore states = directory.GetTableCopies(spec.GroupId);
+        if (context.Log.ReadHardState(spec.GroupId) is { SnapshotIndex: > 0, TableCopyId: var stateId } && states.CopyIds.Count == 0)
+            throw RocksGroupStorage.MissingCopyError(spec, states.PathOf(stateId));
+        GroupMembers? initialMembers = ReadCurrentCopyId(spec.GroupId) is null ? membership.GetInitialMembers(spec.GroupId) : null;
+        slot.State = RocksGroupStorage.Open(
+            spec, directory, ReadCurrentCopyId(spec.GroupId), environment,
+            spec.IgnoresChangelogAge ? options.Changelog with { Age = null } : options.Changelog,
+            () => context.Disk.Level != DiskLevel.Normal);
+        slot.State.GetPinnedRevision = () => Pins.GetOldestRevision(spec.GroupId);
         slot.State.OnDamage = () => DamageFound?.Invoke();
-        slot.State.HasRoomFor = context.Disk.HasRoomFor;
+        slot.State.HasSpaceFor = context.Disk.HasSpaceFor;
         slot.Spec = spec;
-        return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
+        return await TableGroup.StartAsync(spec, context, slot.State, mustFetch || spec.ServesBeforeHistoryCheck, initialMembers)
+            .ConfigureAwait(false);
     }
 
     /// <summary>
     /// Returns the id of the database directory that the table currently uses, or null if the Raft log has no record of the group.
     /// </summary>
-    private UInt128? StateOf(long groupId) => context.Log.ReadHardState(groupId)?.State;
+    private UInt128? ReadCurrentCopyId(long groupId) => context.Log.ReadHardState(groupId)?.TableCopyId;
 
-    private void Remove(long groupId)
+    private void DeleteFiles(long groupId)
     {
-        directory.States(groupId).Drop();
-        SnapshotPaths.RemoveAll(directory, groupId);
+        directory.GetTableCopies(groupId).Drop();
+        SnapshotDownloadPaths.RemoveAll(directory, groupId);
     }
 
-    /// <summary>Returns the ids of the groups that have a subdirectory under the given path.</summary>
-    public static IEnumerable<long> Numbers(string path)
+    public static IEnumerable<long> ListGroupIds(string path)
     {
         if (!Directory.Exists(path))
             yield break;
@@ -331,23 +332,23 @@ internal sealed partial class GroupLifecycle(
 
     private async Task StopAsync(GroupSlot slot)
     {
-        await slot.Lock.WaitAsync().ConfigureAwait(false);
+        await slot.LifecycleLock.WaitAsync().ConfigureAwait(false);
         try
         {
             if (slot.Group is { } group)
                 await group.DisposeAsync().ConfigureAwait(false);
             // Damage that has failed a write or a compaction would stop the node after every start.
-            if (context.FailStop.Cause is not null && slot.State?.Current is { Damage: not null } damaged)
-                damaged.MarkUnusable();
+            if (context.FailStop.Cause is not null && slot.State?.Current is { Damage: not null } store)
+                store.MarkUnusable();
         }
         finally
         {
-            slot.Lock.Release();
+            slot.LifecycleLock.Release();
         }
     }
 
     /// <summary>Aborts a newly opened group if the node has failed, because a concurrent AbortAll may have missed the group.</summary>
-    private void AbortIfFailed(HostedGroup group)
+    private void AbortIfNodeFailed(RestartableGroup group)
     {
         if (context.FailStop.Cause is { } cause)
             group.Current.Abort(cause);

@@ -16,22 +16,22 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     /// How long a group keeps getting frequent maintenance after a write. It must be long enough for RocksDB to compact, and for the
     /// changelog to timestamp the new revision, which can take up to a minute.
     /// </summary>
-    private static readonly TimeSpan DirtyTime = TimeSpan.FromSeconds(62);
+    private static readonly TimeSpan DirtyTtl = TimeSpan.FromSeconds(62);
 
     private static readonly TimeSpan MaxIdleInterval = TimeSpan.FromMinutes(1);
 
     /// <summary>Maps each recently active group's id to the timestamp from which the group counts as idle.</summary>
-    private readonly ConcurrentDictionary<long, long> _dirty = new();
+    private readonly ConcurrentDictionary<long, long> _dirtyUntil = new();
     private readonly GroupContext _context;
     private readonly GroupSet _groups;
     private readonly GroupLifecycle _lifecycle;
     private readonly TimeSpan _idleInterval;
-    private readonly MemtableFlusher _memtables;
-    private readonly BackgroundJob _pass;
-    private readonly BackgroundJob _memory;
-    private readonly BackgroundJob _histories;
-    private object?[] _connections = [];
-    private long _idlePassAt;
+    private readonly MemtableFlusher _memtableFlusher;
+    private readonly BackgroundJob _maintenanceJob;
+    private readonly BackgroundJob _memtableFlushJob;
+    private readonly BackgroundJob _historyCheckJob;
+    private object?[] _lastSeenPeerConnections = [];
+    private long _lastIdlePassAt;
 
     public GroupMaintenance(
         GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
@@ -39,22 +39,23 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         (_context, _groups, _lifecycle) = (context, groups, lifecycle);
         // Maintain idle groups often enough that changelog records outlive their maximum age by at most 10 %.
         _idleInterval = new[] { MaxIdleInterval, options.Changelog.Age / 10 ?? MaxIdleInterval }.Min();
-        _idlePassAt = context.Time.GetTimestamp();
-        _memtables = new MemtableFlusher(environment, groups);
+        _lastIdlePassAt = context.Time.GetTimestamp();
+        _memtableFlusher = new MemtableFlusher(environment, groups);
         ILogger logger = context.Loggers.CreateLogger<GroupMaintenance>();
-        _pass = new BackgroundJob(options.MaintenanceInterval, MaintainDirtyAsync, context.Time, logger);
-        _memory = new BackgroundJob(options.MemoryInterval, _ => _memtables.RunAsync(), context.Time, logger);
-        _histories = new BackgroundJob(options.Groups.HeartbeatInterval, _ => Task.FromResult(CheckHistories()), context.Time, logger);
+        _maintenanceJob = new BackgroundJob(options.MaintenanceInterval, MaintainDirtyAsync, context.Time, logger);
+        _memtableFlushJob = new BackgroundJob(options.MemtableCheckInterval, _ => _memtableFlusher.RunAsync(), context.Time, logger);
+        _historyCheckJob =
+            new BackgroundJob(options.Groups.HeartbeatInterval, _ => Task.FromResult(StartDueDivergenceChecks()), context.Time, logger);
     }
 
     /// <summary>Marks a group as recently active and schedules its maintenance. Cheap enough to call on every commit.</summary>
     public void MarkDirty(long groupId)
     {
-        _dirty[groupId] = _context.Time.GetTimestamp() + (long)(DirtyTime.TotalSeconds * _context.Time.TimestampFrequency);
-        _pass.Schedule();
-        _memory.Schedule();
-        if (!_context.Members.IsAlone)
-            _histories.Schedule();
+        _dirtyUntil[groupId] = _context.Time.GetTimestamp() + (long)(DirtyTtl.TotalSeconds * _context.Time.TimestampFrequency);
+        _maintenanceJob.Schedule();
+        _memtableFlushJob.Schedule();
+        if (!_context.Members.IsSingleNode)
+            _historyCheckJob.Schedule();
     }
 
     /// <summary>
@@ -66,14 +67,15 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         long now = _context.Time.GetTimestamp();
         // A new connection can mean that the peer has restarted, possibly from an older copy of its data. Every group must then check again
         // that its state matches the Raft leader's.
-        object?[] connections = [.. _context.Members.Others.Select(static peer => peer.Connection)];
-        bool isDue = _context.Time.GetElapsedTime(_idlePassAt, now) >= _idleInterval || !connections.SequenceEqual(_connections);
+        object?[] connections = [.. _context.Members.Peers.Select(static peer => peer.Connection)];
+        bool isDue = _context.Time.GetElapsedTime(_lastIdlePassAt, now) >= _idleInterval
+            || !connections.SequenceEqual(_lastSeenPeerConnections);
         if (!isDue && _context.Disk.Level == DiskLevel.Normal && !_context.Options.Engine.NeedsPolling)
             return;
-        (_idlePassAt, _connections) = (now, connections);
+        (_lastIdlePassAt, _lastSeenPeerConnections) = (now, connections);
         foreach (TableGroup group in _groups.Running)
-            _dirty.TryAdd(group.GroupId, now);
-        _pass.Schedule();
+            _dirtyUntil.TryAdd(group.GroupId, now);
+        _maintenanceJob.Schedule();
     }
 
     /// <summary>Runs a group's maintenance now, and restarts the group if its Raft instance has failed.</summary>
@@ -82,54 +84,53 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is not { } group)
             return;
         await group.Current.MaintainAsync().ConfigureAwait(false);
-        if (group.Current.IsBroken)
+        if (group.Current.HasConsensusFailed)
             await _lifecycle.RestartBrokenAsync(slot).ConfigureAwait(false);
         _lifecycle.DeleteRepairDownload(slot);
     }
 
-    /// <summary>Flushes memtables now if unflushed writes use too much memory.</summary>
-    public Task FlushMemtablesAsync() => _memtables.RunAsync();
+    public Task FlushMemtablesAsync() => _memtableFlusher.RunAsync();
 
     /// <inheritdoc cref="MemtableFlusher.ThrottleAsync"/>
-    public Task ThrottleAsync() => _memtables.ThrottleAsync(_context.Time);
+    public Task WaitForMemtableRoomAsync() => _memtableFlusher.ThrottleAsync(_context.Time);
 
     public async ValueTask DisposeAsync()
     {
-        await _pass.DisposeAsync().ConfigureAwait(false);
-        await _memory.DisposeAsync().ConfigureAwait(false);
-        await _histories.DisposeAsync().ConfigureAwait(false);
+        await _maintenanceJob.DisposeAsync().ConfigureAwait(false);
+        await _memtableFlushJob.DisposeAsync().ConfigureAwait(false);
+        await _historyCheckJob.DisposeAsync().ConfigureAwait(false);
     }
 
     private async Task<bool> MaintainDirtyAsync(CancellationToken cancellationToken)
     {
         // Check memtable usage here too, because applying a backlog of entries fills memtables without any new commit.
-        _memory.Schedule();
+        _memtableFlushJob.Schedule();
         // Maintain the groups one by one, because parallel flushes would only compete for the disk.
-        foreach (KeyValuePair<long, long> dirty in _dirty)
+        foreach (KeyValuePair<long, long> dirty in _dirtyUntil)
         {
             cancellationToken.ThrowIfCancellationRequested();
             await MaintainAsync(dirty.Key).ConfigureAwait(false);
             long now = _context.Time.GetTimestamp();
             TableGroup? group = _groups.Find(dirty.Key);
-            // Remove the group from _dirty once it is idle and has no divergence check pending. TryRemove also compares the timestamp, so
-            // the group stays if a concurrent write has marked it dirty again.
-            if (group?.CheckHistory(now) == true)
-                _histories.Schedule();
-            else if (group is null || (now >= dirty.Value && !group.AwaitsSnapshot))
-                _dirty.TryRemove(dirty);
+            // Remove the group from _dirtyUntil once it is idle and has no divergence check pending. TryRemove also compares the timestamp,
+            // so the group stays if a concurrent write has marked it dirty again.
+            if (group?.CheckDivergenceIfDue(now) == true)
+                _historyCheckJob.Schedule();
+            else if (group is null || (now >= dirty.Value && !group.IsAwaitingSnapshot))
+                _dirtyUntil.TryRemove(dirty);
         }
 
-        return !_dirty.IsEmpty;
+        return !_dirtyUntil.IsEmpty;
     }
 
     /// <summary>Starts the divergence checks that are due, which compare this node's copy of a table with the Raft leader's.</summary>
     /// <returns>True if any group still needs a check.</returns>
-    private bool CheckHistories()
+    private bool StartDueDivergenceChecks()
     {
         long now = _context.Time.GetTimestamp();
         bool isPending = false;
-        foreach ((long groupId, _) in _dirty)
-            isPending |= _groups.Find(groupId)?.CheckHistory(now) ?? false;
+        foreach ((long groupId, _) in _dirtyUntil)
+            isPending |= _groups.Find(groupId)?.CheckDivergenceIfDue(now) ?? false;
         return isPending;
     }
 }

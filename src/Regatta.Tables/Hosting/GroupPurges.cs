@@ -11,66 +11,67 @@ namespace Regatta.Tables.Hosting;
 /// taken during the later steps cannot contain the erased data.
 /// </summary>
 internal sealed class GroupPurges(
-    NodeDirectory directory, GroupContext context, GroupSet groups, SnapshotSource served, SnapshotCatchUp catchUp) : IGroupPurges
+    NodeDirectory directory, GroupContext context, GroupSet groups, SnapshotSource snapshots, SnapshotCatchUp catchUp) : IGroupPurges
 {
-    private const string NoRoom = "the disk has too little free space to rewrite the files";
+    private const string NoSpaceReason = "the disk has too little free space to rewrite the files";
 
-    private volatile IReadOnlySet<long> _gone = PurgedFile.Read(directory.LogPath).ToHashSet();
+    private volatile IReadOnlySet<long> _purgedGroups = PurgeMarkerFile.Read(directory.LogPath).ToHashSet();
 
-    public IEnumerable<string> Quarantined =>
+    public IEnumerable<string> QuarantinePaths =>
         Directory.Exists(directory.QuarantineRoot) ? Directory.GetDirectories(directory.QuarantineRoot).Order(StringComparer.Ordinal) : [];
 
-    public long? PurgedThrough(long groupId) => StoreOf(groupId)?.PurgedThrough;
+    public long? GetPurgedRevision(long groupId) => FindStore(groupId)?.PurgedThrough;
 
-    public bool IsGone(long groupId) => _gone.Contains(groupId);
+    public bool IsPurged(long groupId) => _purgedGroups.Contains(groupId);
 
-    public IEnumerable<string> OtherStates(long groupId)
+    public IEnumerable<string> ListExtraCopies(long groupId)
     {
-        TableStates states = directory.States(groupId);
-        string[] fetched = [SnapshotPaths.OfLeader(directory, groupId).Root, SnapshotPaths.OfStaged(directory, groupId).Root];
-        return fetched.Where(Directory.Exists)
-            .Concat(states.Names.Select(states.PathOf).Where(path => path != StoreOf(groupId)?.Directory))
+        TableCopyStore states = directory.GetTableCopies(groupId);
+        string[] downloads =
+            [SnapshotDownloadPaths.ForCatchUp(directory, groupId).Root, SnapshotDownloadPaths.ForStaging(directory, groupId).Root];
+        return downloads.Where(Directory.Exists)
+            .Concat(states.CopyIds.Select(states.PathOf).Where(path => path != FindStore(groupId)?.Directory))
             .Select(path => Path.GetRelativePath(directory.Root, path));
     }
 
-    public async Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken)
+    public async Task<string?> PurgeAsync(long groupId, long throughRevision, CancellationToken cancellationToken)
     {
-        GroupSlot slot = groups.RunningSlot(groupId);
+        GroupSlot slot = groups.GetRunningSlot(groupId);
         // Use one store for all steps. If a snapshot replaces the store meanwhile, the new store must not be marked as purged.
         TableStore store = slot.State!.Current;
         // A rewrite that reads a damaged block would stop the node.
         if (store.Damage is not null)
             return "the table is damaged, and must be repaired first";
-        if (store.Revision < through)
-            return $"the table has not reached revision {through}";
-        if (!slot.State.HasRoomToFlush)
-            return NoRoom;
-        await RunBlockingAsync(() => store.DeleteHistory(through, cancellationToken)).ConfigureAwait(false);
-        if (!HasRoomToRewrite(store.Directory))
-            return NoRoom;
+        if (store.Revision < throughRevision)
+            return $"the table has not reached revision {throughRevision}";
+        if (!slot.State.HasSpaceToFlush)
+            return NoSpaceReason;
+        await RunBlockingAsync(() => store.DeleteHistory(throughRevision, cancellationToken)).ConfigureAwait(false);
+        if (!HasSpaceToRewrite(store.Directory))
+            return NoSpaceReason;
         bool isRewritten = false;
         await RunBlockingAsync(() => isRewritten = store.TryRewriteFiles(cancellationToken)).ConfigureAwait(false);
         if (!isRewritten)
             return "a read that began before the purge is still running";
-        if (!await TryDeleteFetchedAsync(groupId, slot).ConfigureAwait(false))
+        if (!await TryDeleteDownloadsAsync(groupId, slot).ConfigureAwait(false))
             return "a snapshot is being fetched";
-        long applied = store.Applied.Index;
+        long appliedIndex = store.Applied.Index;
         if (slot.Group is not { } group || !await group.Current.TryCompactLogAsync().ConfigureAwait(false))
             return "the table's group is restarting";
-        if (await PurgeSnapshotsAndLogAsync([groupId], cancellationToken).ConfigureAwait(false) is { } obstacle)
-            return obstacle;
-        return store.TryMarkPurged(through, applied) ? null : "the Raft log has received a duplicate of earlier changes";
+        if (await PurgeSnapshotsAndLogAsync([groupId], cancellationToken).ConfigureAwait(false) is { } error)
+            return error;
+        return store.TryMarkPurged(throughRevision, appliedIndex) ? null : "the Raft log has received a duplicate of earlier changes";
     }
 
-    public async Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deleted, CancellationToken cancellationToken)
+    public async Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deletedGroups, CancellationToken cancellationToken)
     {
-        if (_gone.SetEquals(deleted))
+        if (_purgedGroups.SetEquals(deletedGroups))
             return null;
-        long[] added = [.. deleted.Except(_gone)];
-        if (added.Length > 0 && await PurgeSnapshotsAndLogAsync(added, cancellationToken).ConfigureAwait(false) is { } obstacle)
-            return obstacle;
-        PurgedFile.Write(directory.LogPath, deleted.Order());
-        _gone = deleted;
+        long[] added = [.. deletedGroups.Except(_purgedGroups)];
+        if (added.Length > 0 && await PurgeSnapshotsAndLogAsync(added, cancellationToken).ConfigureAwait(false) is { } error)
+            return error;
+        PurgeMarkerFile.Write(directory.LogPath, deletedGroups.Order());
+        _purgedGroups = deletedGroups;
         return null;
     }
 
@@ -79,36 +80,40 @@ internal sealed class GroupPurges(
         work, CancellationToken.None, TaskCreationOptions.LongRunning | TaskCreationOptions.RunContinuationsAsynchronously,
         TaskScheduler.Default);
 
-    private TableStore? StoreOf(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.State?.Current : null;
+    private TableStore? FindStore(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.State?.Current : null;
 
     /// <summary>
     /// Whether the disk has room for a second copy of the database. A compaction that filled the disk would stop the node.
     /// </summary>
-    private bool HasRoomToRewrite(string database) => FreeSpace.BytesAvailable(directory.Root) - context.Disk.LeastBytes
+    private bool HasSpaceToRewrite(string database) => FreeSpace.BytesAvailable(directory.Root) - context.Disk.MinFreeBytes
         > new DirectoryInfo(database).EnumerateFiles().Sum(static file => file.Exists ? file.Length : 0);
 
     private async Task<string?> PurgeSnapshotsAndLogAsync(long[] groupIds, CancellationToken cancellationToken)
     {
-        await served.DeleteAllAsync(groupIds, cancellationToken).ConfigureAwait(false);
-        if (!HasRoomToRewrite(directory.LogPath))
-            return NoRoom;
-        await context.Log.Settled().WaitAsync(cancellationToken).ConfigureAwait(false);
+        await snapshots.DeleteAllAsync(groupIds, cancellationToken).ConfigureAwait(false);
+        if (!HasSpaceToRewrite(directory.LogPath))
+            return NoSpaceReason;
+        await context.Log.WaitForSyncAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
         await RunBlockingAsync(() => context.Log.RewriteFiles(groupIds.Min(), groupIds.Max(), cancellationToken)).ConfigureAwait(false);
         // Wait until the log's obsolete files are deleted. Running reads keep them alive, but only briefly.
-        for (HashSet<string> former = context.Log.UnusedFiles(); former.Count > 0; former.IntersectWith(context.Log.UnusedFiles()))
+        for (HashSet<string> obsolete = context.Log.ListUnusedFiles(); obsolete.Count > 0;
+            obsolete.IntersectWith(context.Log.ListUnusedFiles()))
             await Task.Delay(TimeSpan.FromMilliseconds(50), context.Time, cancellationToken).ConfigureAwait(false);
         return null;
     }
 
     /// <summary>Deletes the files left by interrupted snapshot fetches. Returns false if a fetch is still running.</summary>
-    private async Task<bool> TryDeleteFetchedAsync(long groupId, GroupSlot slot) =>
-        await TryDeleteAsync(groupId, slot.Staging, SnapshotPaths.OfStaged(directory, groupId)).ConfigureAwait(false)
-        && await TryDeleteAsync(groupId, slot.Fetching, SnapshotPaths.OfRepair(directory, groupId)).ConfigureAwait(false)
-        && await TryDeleteAsync(groupId, slot.Fetching, SnapshotPaths.OfLeader(directory, groupId)).ConfigureAwait(false);
+    private async Task<bool> TryDeleteDownloadsAsync(long groupId, GroupSlot slot) =>
+        await TryDeleteDownloadAsync(groupId, slot.SnapshotStagingLock, SnapshotDownloadPaths.ForStaging(directory, groupId))
+            .ConfigureAwait(false)
+        && await TryDeleteDownloadAsync(groupId, slot.SnapshotFetchLock, SnapshotDownloadPaths.ForRepair(directory, groupId))
+            .ConfigureAwait(false)
+        && await TryDeleteDownloadAsync(groupId, slot.SnapshotFetchLock, SnapshotDownloadPaths.ForCatchUp(directory, groupId))
+            .ConfigureAwait(false);
 
-    private async Task<bool> TryDeleteAsync(long groupId, SemaphoreSlim fetching, SnapshotPaths paths)
+    private async Task<bool> TryDeleteDownloadAsync(long groupId, SemaphoreSlim fetchLock, SnapshotDownloadPaths paths)
     {
-        if (!await fetching.WaitAsync(TimeSpan.Zero).ConfigureAwait(false))
+        if (!await fetchLock.WaitAsync(TimeSpan.Zero).ConfigureAwait(false))
             return false;
         try
         {
@@ -121,7 +126,7 @@ internal sealed class GroupPurges(
         }
         finally
         {
-            fetching.Release();
+            fetchLock.Release();
         }
     }
 }

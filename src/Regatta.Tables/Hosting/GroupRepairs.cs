@@ -13,7 +13,7 @@ namespace Regatta.Tables.Hosting;
 /// <summary>Tries each source for a damaged table in turn.</summary>
 internal sealed partial class GroupRepairs(
     NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, GroupLifecycle lifecycle,
-    SnapshotFetches fetches) : IGroupRepairs
+    SnapshotFetchLimiter fetches) : IGroupRepairs
 {
     // How often to read a table again that cannot be repaired. Its damaged file may have left the changelog since.
     private static readonly TimeSpan RecheckInterval = TimeSpan.FromHours(1);
@@ -27,10 +27,10 @@ internal sealed partial class GroupRepairs(
         remove => lifecycle.DamageFound -= value;
     }
 
-    public IReadOnlyList<GroupSpec> Damaged =>
+    public IReadOnlyList<GroupSpec> DamagedGroups =>
         [.. groups.Slots.Where(static slot => slot.Damage is not null).Select(static slot => slot.Spec!).OrderBy(spec => spec.GroupId)];
 
-    public string? DamageOf(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.Damage : null;
+    public string? GetDamage(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.Damage : null;
 
     public Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken) => _scrub.RunAsync(cancellationToken);
 
@@ -38,14 +38,14 @@ internal sealed partial class GroupRepairs(
     {
         if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Damage: { } damage, Spec: { } spec })
             return null;
-        slot.MayHaveIdleDownload = false;
+        slot.MayHaveLeftoverDownload = false;
         try
         {
             return await TrySourcesAsync(slot, spec, damage, upstream, cancellationToken).ConfigureAwait(false);
         }
         finally
         {
-            slot.MayHaveIdleDownload = true;
+            slot.MayHaveLeftoverDownload = true;
         }
     }
 
@@ -53,25 +53,27 @@ internal sealed partial class GroupRepairs(
         GroupSlot slot, GroupSpec spec, string damage, RepairUpstream? upstream, CancellationToken cancellationToken)
     {
         long groupId = spec.GroupId;
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, slot.Dropped.Token);
-        TableRepair repair = new(directory, environment, context, lifecycle, fetches, slot, SnapshotPaths.OfRepair(directory, groupId));
-        List<string> obstacles = [];
+        using CancellationTokenSource linked =
+            CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, slot.DropCancellation.Token);
+        TableRepair repair =
+            new(directory, environment, context, lifecycle, fetches, slot, SnapshotDownloadPaths.ForRepair(directory, groupId));
+        List<string> errors = [];
         // The link between sites may be thin. So only the Raft leader uses it, and only if every peer answers that it has no good copy.
-        bool needsUpstream = context.Members.IsAlone || slot.Group?.LeaderNodeId == context.NodeId;
+        bool needsUpstream = context.Members.IsSingleNode || slot.Group?.LeaderNodeId == context.NodeId;
         // Only the Raft leader is sure to have applied all that this node has.
-        foreach (IPeer peer in context.Members.Others.OrderByDescending(other => other.NodeId == slot.Group?.LeaderNodeId))
-            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: false, ending.Token)).ConfigureAwait(false);
-        foreach (IPeer peer in context.Members.Others.Where(_ => slot.Group is null))
-            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: true, ending.Token)).ConfigureAwait(false);
-        TableRepair remote =
-            new(directory, environment, context, lifecycle, fetches, slot, SnapshotPaths.OfUpstreamRepair(directory, groupId));
+        foreach (IPeer peer in context.Members.Peers.OrderByDescending(other => other.NodeId == slot.Group?.LeaderNodeId))
+            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: false, linked.Token)).ConfigureAwait(false);
+        foreach (IPeer peer in context.Members.Peers.Where(_ => slot.Group is null))
+            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: true, linked.Token)).ConfigureAwait(false);
+        TableRepair upstreamRepair =
+            new(directory, environment, context, lifecycle, fetches, slot, SnapshotDownloadPaths.ForUpstreamRepair(directory, groupId));
         if (needsUpstream && upstream is not null)
-            await TryAsync("the upstream site", () => remote.FromUpstreamAsync(upstream, ending.Token)).ConfigureAwait(false);
+            await TryAsync("the upstream site", () => upstreamRepair.FromUpstreamAsync(upstream, linked.Token)).ConfigureAwait(false);
         if (slot.Damage is not null)
-            await Task.Run(() => Recheck(slot), cancellationToken).ConfigureAwait(false);
+            await Task.Run(() => RecheckDamage(slot), cancellationToken).ConfigureAwait(false);
         if (slot.Damage is not null)
-            return obstacles.Count == 0 ? "this site has no other copy" : string.Join("; ", obstacles.Distinct());
-        slot.RecheckedAt = null;
+            return errors.Count == 0 ? "this site has no other copy" : string.Join("; ", errors.Distinct());
+        slot.DamageRecheckedAt = null;
         return null;
 
         async Task TryAsync(string source, Func<Task> attempt)
@@ -85,19 +87,19 @@ internal sealed partial class GroupRepairs(
             }
             catch (Exception e) when (!cancellationToken.IsCancellationRequested)
             {
-                fetches.StopIfUnsynced(e);
+                fetches.StopNodeOnSyncFailure(e);
                 needsUpstream &= e is PeerCallException;
-                obstacles.Add($"{source}: {e.Message}");
+                errors.Add($"{source}: {e.Message}");
             }
         }
     }
 
-    private void Recheck(GroupSlot slot)
+    private void RecheckDamage(GroupSlot slot)
     {
-        slot.RecheckedAt ??= context.Time.GetTimestamp();
-        if (slot.Group is null || context.Time.GetElapsedTime(slot.RecheckedAt.Value) < RecheckInterval)
+        slot.DamageRecheckedAt ??= context.Time.GetTimestamp();
+        if (slot.Group is null || context.Time.GetElapsedTime(slot.DamageRecheckedAt.Value) < RecheckInterval)
             return;
-        slot.RecheckedAt = null;
+        slot.DamageRecheckedAt = null;
         try
         {
             slot.State!.Current.Verify();

@@ -20,10 +20,8 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     event Action<long>? LeaderChanged;
 
-    /// <summary>Sends requests to the other nodes of the site.</summary>
-    ISiteLink Site { get; }
+    ISitePeerRpc Site { get; }
 
-    /// <summary>Lists, adds and removes the nodes of the site.</summary>
     ISiteMembership Membership { get; }
 
     /// <summary>
@@ -31,23 +29,21 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     ChangelogPins Pins { get; }
 
-    /// <summary>Removes deleted data from this node's files.</summary>
     IGroupPurges Purges { get; }
 
-    /// <summary>Finds and replaces damaged tables.</summary>
     IGroupRepairs Repairs { get; }
 
     /// <summary>The ids of all groups that have a database or a Raft log on this node's disk, whether or not they are running.</summary>
-    IReadOnlyCollection<long> OnDisk { get; }
+    IReadOnlyCollection<long> GroupsOnDisk { get; }
 
     /// <summary>
     /// Completes with an error message for the operator when the log or a table's database has failed. Nothing may be acknowledged after
     /// that, and the process must end. Never completes otherwise.
     /// </summary>
-    Task<string> Failure { get; }
+    Task<string> FatalFailure { get; }
 
     /// <summary>The last known free disk space of the site's nodes, sorted by node id.</summary>
-    IReadOnlyList<NodeDisk> Disks { get; }
+    IReadOnlyList<NodeDiskStatus> Disks { get; }
 
     /// <summary>
     /// An error message fragment that names the nodes that are low on disk space. Null as long as writes that add data are accepted.
@@ -58,7 +54,7 @@ public interface IGroupHost : IAsyncDisposable
     /// How long the thread that runs Raft and syncs its log has been busy with its current pass. Zero if it is idle. It keeps growing if
     /// the disk or the loop hangs. Never blocks, and is cheap enough for every write.
     /// </summary>
-    TimeSpan LogBusyTime { get; }
+    TimeSpan CurrentLogPassDuration { get; }
 
     /// <summary>Whether the syncs of the Raft log finish, but take so long that writes time out. Never blocks.</summary>
     bool IsLogSlow { get; }
@@ -67,19 +63,19 @@ public interface IGroupHost : IAsyncDisposable
     /// How long a group has been applying its current batch of entries. Zero if it is idle or does not run. It keeps growing if the table's
     /// files hang. Never blocks.
     /// </summary>
-    TimeSpan ApplyBusyTime(long groupId);
+    TimeSpan GetCurrentApplyDuration(long groupId);
 
     /// <summary>
     /// Former copies of tables that were replaced because their history had diverged. They may hold revisions that the site no longer has.
     /// Each is listed until its directory is deleted.
     /// </summary>
-    IReadOnlyList<ReplacedState> Replaced { get; }
+    IReadOnlyList<ReplacedCopy> ReplacedCopies { get; }
 
     /// <summary>
     /// Opens an old copy of a table that was replaced because its history had diverged. Dispose the result when you have finished reading.
     /// </summary>
     /// <exception cref="StorageException">The copy is damaged, or already open.</exception>
-    IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table);
+    IDisposable OpenReplacedCopy(ReplacedCopy replaced, out ITableReader table);
 
     /// <summary>Opens the group's state and log, replays what is not applied yet and joins the group. Idempotent.</summary>
     /// <exception cref="InvalidDataException">
@@ -95,15 +91,15 @@ public interface IGroupHost : IAsyncDisposable
     /// from a copied data directory, or is known to have diverged. Even a usable copy can be older than what the node served before a
     /// crash.
     /// </summary>
-    /// <param name="withWholeLog">
+    /// <param name="requireFlushedLog">
     /// If true, the copy is usable only if every command in this node's Raft log has been applied and flushed.
     /// </param>
-    bool HasUsableState(long groupId, bool withWholeLog);
+    bool CanServeLocalCopy(long groupId, bool requireFlushedLog);
 
     /// <summary>
     /// Whether this node must fetch the group's data from a leader before starting the group, because its disk was empty.
     /// </summary>
-    bool MustFetch(long groupId);
+    bool MustFetchBeforeStart(long groupId);
 
     bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group);
 
@@ -118,8 +114,10 @@ public interface IGroupHost : IAsyncDisposable
     /// proposes the installation. Calling again resumes an interrupted fetch.
     /// </summary>
     /// <param name="remote">Sends a request to the other site; throws an IOException if it is unreachable.</param>
-    /// <param name="leastRevision">Minimum revision of the snapshot.</param>
-    /// <param name="copied">If the files are a copy of another table, that table's incarnation (unique identity); otherwise null.</param>
+    /// <param name="minRevision">Minimum revision of the snapshot.</param>
+    /// <param name="sourceTable">
+    /// If the files are a copy of another table, that table's incarnation (unique identity); otherwise null.
+    /// </param>
     /// <returns>The installation command to propose to the group. Its snapshot can be older than the other site's current state.</returns>
     /// <exception cref="IOException">
     /// The other site has no snapshot now or is unreachable, or this node's disk failed; call again later.
@@ -127,24 +125,26 @@ public interface IGroupHost : IAsyncDisposable
     /// <exception cref="TimeoutException">The other site did not answer in time; call again later.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation of the table.</exception>
     /// <exception cref="TableClosedException">The group does not run on this node.</exception>
-    Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
+    Task<InstallCommand> StageRemoteSnapshotAsync(
+        long groupId, RemoteSiteCall remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Like <see cref="StageAsync"/>, for files that this node can read. Those from <see cref="BuildAsync"/> are linked, not copied.
+    /// Like <see cref="StageRemoteSnapshotAsync"/>, for files that this node can read. Those from <see cref="BuildSnapshotAsync"/> are
+    /// linked, not copied.
     /// </summary>
     Task<InstallCommand> StageFilesAsync(
-        long groupId, ITableFiles files, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
-        StageAsync(groupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, leastRevision, copied, cancellationToken);
+        long groupId, ISnapshotFileSet files, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        StageRemoteSnapshotAsync(
+            groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync, minRevision, sourceTable, cancellationToken);
 
     /// <summary>
-    /// Like <see cref="StageAsync"/>, but only if that frees disk space: without its history, the other site's table must be at most half
-    /// the size of this node's copy. Otherwise it throws an <see cref="IOException"/>.
+    /// Like <see cref="StageRemoteSnapshotAsync"/>, but only if that frees disk space: without its history, the other site's table must be
+    /// at most half the size of this node's copy. Otherwise it throws an <see cref="IOException"/>.
     /// </summary>
-    Task<InstallCommand> StageSmallerAsync(long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken);
+    Task<InstallCommand> StageCompactedAsync(long groupId, RemoteSiteCall remote, long minRevision, CancellationToken cancellationToken);
 
     /// <summary>Returns why this node, as the group's leader, would refuse a command for lack of disk space, or null.</summary>
-    string? DiskRefusal(long groupId, TableCommand command);
+    string? GetDiskRefusal(long groupId, TableCommand command);
 
     /// <summary>
     /// Builds a table's files from records, which <see cref="StageFilesAsync"/> takes as a snapshot. The caller must dispose the
@@ -160,28 +160,28 @@ public interface IGroupHost : IAsyncDisposable
     /// </param>
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
-    Task<ITableFiles> BuildAsync(
-        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+    Task<ISnapshotFileSet> BuildSnapshotAsync(
+        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
         CancellationToken cancellationToken);
 
     /// <summary>
     /// Copies a table's files at its current revision. The copy uses hard links, so it takes no extra space until compaction replaces the
     /// original files.
     /// </summary>
-    /// <param name="leastRevision">The minimum revision of the copy. The group must have applied this revision already.</param>
+    /// <param name="minRevision">The minimum revision of the copy. The group must have applied this revision already.</param>
     /// <exception cref="IOException">Too many copies are in progress on this node, or its disk failed.</exception>
     /// <exception cref="TimeoutException">The disk was too slow; call again.</exception>
     /// <exception cref="TableClosedException">The group does not run on this node.</exception>
-    Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken);
+    Task<ISnapshotFileSet> CheckpointTableAsync(long groupId, long minRevision, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Serves a snapshot's files, in checksummed chunks, to a node of another site that is running <see cref="StageAsync"/>.
+    /// Serves a snapshot's files, in checksummed chunks, to a node of another site that is running <see cref="StageRemoteSnapshotAsync"/>.
     /// </summary>
-    /// <param name="asker">Identifies the fetching node in all its calls.</param>
+    /// <param name="clientId">Identifies the fetching node in all its calls.</param>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="InvalidOperationException">The group is not on this node.</exception>
-    ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
-        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
+    ValueTask<ReadOnlyMemory<byte>> ServeSnapshotAsync(
+        Guid clientId, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>
     /// Stops a group and moves its database and log to the quarantine directory. No data is deleted, and the group id becomes available

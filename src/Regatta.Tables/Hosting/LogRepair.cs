@@ -13,27 +13,27 @@ internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOption
 {
     private readonly ILogger _logger = loggers.CreateLogger<LogRepair>();
 
-    private bool _wasRefused;
+    private bool _wasRepairRefused;
 
     private int SiteSize => directory.Identity.Nodes is { IsEmpty: false } nodes ? nodes.Count : options.Site?.Members.Count ?? 1;
 
     // The other nodes must form a majority without this one.
-    private bool CanRejoin => SiteSize >= 3;
+    private bool CanRecoverFromPeers => SiteSize >= 3;
 
     // Once the nodes of a site have changed, only the log knows the members of its groups.
-    private bool CanRebuild => SiteSize == 1 && directory.Identity is { Nodes.IsEmpty: true, State: NodeState.Member }
-        && options.ExpectAgain is not null && LogRebuild.IsSafe(directory);
+    private bool CanRebuildFromUpstream => SiteSize == 1 && directory.Identity is { Nodes.IsEmpty: true, State: NodeState.Member }
+        && options.RecordUpstreamCatchUpNeeded is not null && EmptyLogRebuild.HoldsOnlyReplicatedChanges(directory);
 
     /// <summary>Opens the log, after a repair if necessary. This can wait indefinitely for the other nodes.</summary>
     /// <exception cref="InvalidDataException">The log can be neither opened nor repaired.</exception>
     public async Task<RaftLogStore> OpenAsync(
-        FailStop failStop, GroupTrace? trace, StorageEnvironment environment, CancellationToken cancellationToken)
+        FailStop failStop, RaftEventTrace? trace, StorageEnvironment environment, CancellationToken cancellationToken)
     {
         RaftLogStore? log = null;
         try
         {
-            if (!Directory.EnumerateFiles(directory.LogPath).Any() && GroupLifecycle.Numbers(directory.TablesPath).Any())
-                throw RaftLogStore.Damaged(directory.LogPath, "all its files are missing");
+            if (!Directory.EnumerateFiles(directory.LogPath).Any() && GroupLifecycle.ListGroupIds(directory.TablesPath).Any())
+                throw RaftLogStore.DamageError(directory.LogPath, "all its files are missing");
             log = Open();
             foreach (long _ in log.Verify())
                 cancellationToken.ThrowIfCancellationRequested();
@@ -45,9 +45,9 @@ internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOption
             if (e is not InvalidDataException)
                 throw;
             directory.LogDamage = e.Message;
-            _wasRefused = !await TryRepairAsync(e.Message, environment, cancellationToken).ConfigureAwait(false);
+            _wasRepairRefused = !await TryRepairAsync(e.Message, environment, cancellationToken).ConfigureAwait(false);
             // A log that opens still serves the tables whose entries are intact.
-            if (_wasRefused && log is null)
+            if (_wasRepairRefused && log is null)
                 throw;
         }
 
@@ -60,43 +60,45 @@ internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOption
     /// Reports damage that was found while the node runs. Stops the node only if the next start is likely to repair the log: a node that
     /// keeps running can still be backed up, and counts for the majority.
     /// </summary>
-    public void OnDamage(string damage, ISiteLink site, FailStop failStop)
+    public void OnDamage(string damage, ISitePeerRpc site, FailStop failStop)
     {
         directory.LogDamage = damage;
-        if (!_wasRefused && directory.Repairs.Backoff(time.GetUtcNow()) == TimeSpan.Zero
-            && (CanRejoin ? site.Unreachable.IsEmpty : CanRebuild))
+        if (!_wasRepairRefused && directory.Repairs.GetBackoff(time.GetUtcNow()) == TimeSpan.Zero
+            && (CanRecoverFromPeers ? site.UnreachableNodeDescriptions.IsEmpty : CanRebuildFromUpstream))
             failStop.Trigger($"{RaftLogStore.WithoutAdvice(damage)} Start the node again: it then repairs the log.");
     }
 
     private async Task<bool> TryRepairAsync(string damage, StorageEnvironment environment, CancellationToken cancellationToken)
     {
-        if (!CanRejoin && !CanRebuild)
+        if (!CanRecoverFromPeers && !CanRebuildFromUpstream)
             return false;
-        TimeSpan backoff = directory.Repairs.Backoff(time.GetUtcNow());
+        TimeSpan backoff = directory.Repairs.GetBackoff(time.GetUtcNow());
         LogDamaged(backoff.TotalSeconds, RaftLogStore.WithoutAdvice(damage));
         if (backoff > TimeSpan.Zero)
         {
-            options.Progress.Say($"its Raft log is damaged. After repeated repairs it waits {backoff.TotalSeconds:0} s: replace its disk");
+            options.Progress.Report(
+                $"its Raft log is damaged. After repeated repairs it waits {backoff.TotalSeconds:0} s: replace its disk");
             await Task.Delay(backoff, time, cancellationToken).ConfigureAwait(false);
         }
 
-        if (CanRejoin
-            && !await CopiedDirectory.HaveOthersAllDataAsync(directory, options, loggers, time, cancellationToken).ConfigureAwait(false))
+        if (CanRecoverFromPeers
+            && !await CopiedDirectoryStartup.PeersHaveAllDataAsync(directory, options, loggers, time, cancellationToken)
+                .ConfigureAwait(false))
         {
             LogRefused();
             return false;
         }
 
         directory.Repairs.Record("the Raft log", time.GetUtcNow());
-        options.Progress.Say("replacing its damaged Raft log");
-        if (CanRejoin)
+        options.Progress.Report("replacing its damaged Raft log");
+        if (CanRecoverFromPeers)
         {
             directory.QuarantineLogAndTables();
         }
         else
         {
-            options.ExpectAgain!([.. GroupLifecycle.Numbers(directory.TablesPath)]);
-            await LogRebuild.RunAsync(directory, options.Log, environment).ConfigureAwait(false);
+            options.RecordUpstreamCatchUpNeeded!([.. GroupLifecycle.ListGroupIds(directory.TablesPath)]);
+            await EmptyLogRebuild.RunAsync(directory, options.Log, environment).ConfigureAwait(false);
         }
 
         directory.LogDamage = null;

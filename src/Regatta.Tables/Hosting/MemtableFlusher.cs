@@ -16,18 +16,18 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     /// The smallest memtable size worth flushing. A smaller flush frees almost nothing, because an active table always needs some buffer
     /// memory.
     /// </summary>
-    private const long LeastBytes = 128 << 10;
+    private const long MinFlushBytes = 128 << 10;
 
     /// <summary>
     /// The longest time that <c>ThrottleAsync</c> delays the applying of log entries. An unlimited wait could deadlock: the flush may be
     /// waiting for a group to stop, while that group is waiting for its entries to be applied.
     /// </summary>
-    private static readonly TimeSpan MaxPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MaxThrottleDelay = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
-    private Task<bool> _pass = Task.FromResult(false);
+    private Task<bool> _flushTask = Task.FromResult(false);
 
-    private bool IsWithinBound => environment.WriteBufferUsage <= environment.Options.WriteBufferBytes;
+    private bool IsWithinLimit => environment.WriteBufferUsage <= environment.Options.WriteBufferBytes;
 
     /// <summary>
     /// Flushes tables until the memtables are within their limit. Call this a few times per second while tables are being written.
@@ -36,10 +36,10 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     /// <returns>True if the memtables are still above their limit.</returns>
     public Task<bool> RunAsync()
     {
-        if (IsWithinBound)
+        if (IsWithinLimit)
             return Task.FromResult(false);
         lock (_gate)
-            return _pass = _pass.IsCompleted ? Task.Run(FlushAsync) : _pass;
+            return _flushTask = _flushTask.IsCompleted ? Task.Run(FlushAsync) : _flushTask;
     }
 
     /// <summary>
@@ -49,19 +49,19 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     public async Task ThrottleAsync(TimeProvider time)
     {
         long excess = environment.WriteBufferUsage - (environment.Options.WriteBufferBytes * 5 / 4);
-        if (excess > 0 && excess > LeastBytes * groups.Slots.Count())
-            await ((Task)RunAsync()).WaitAsync(MaxPause, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (excess > 0 && excess > MinFlushBytes * groups.Slots.Count())
+            await ((Task)RunAsync()).WaitAsync(MaxThrottleDelay, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task<bool> FlushAsync()
     {
         // Try each table only once instead of looping, because a flush can be a no-op: there may be nothing to flush yet, or the node may
         // be stopping.
-        foreach (TableGroup victim in groups.Running.Where(static group => group.UnflushedBytes >= LeastBytes)
-            .OrderByDescending(static group => group.UnflushedBytes * (1 + group.UnflushedFor.TotalSeconds)))
+        foreach (TableGroup victim in groups.Running.Where(static group => group.UnflushedBytes >= MinFlushBytes)
+            .OrderByDescending(static group => group.UnflushedBytes * (1 + group.UnflushedAge.TotalSeconds)))
         {
             await victim.FlushAsync().ConfigureAwait(false);
-            if (IsWithinBound)
+            if (IsWithinLimit)
                 return false;
         }
 

@@ -21,7 +21,7 @@ public sealed class OfflineGroups : IDisposable
     /// The changelog limits to use offline, where the configured ones are unknown. A write saves a copy of the value that it overwrites
     /// only if the original might soon be compacted. Assuming the shortest changelog is safe, because at worst it saves needless copies.
     /// </summary>
-    private static readonly ChangelogLimits Shortest = new(Revisions: 1, null, null);
+    private static readonly ChangelogLimits MinChangelogLimits = new(Revisions: 1, null, null);
 
     private readonly NodeDirectory _directory;
     private readonly FailStop _failStop = new();
@@ -49,29 +49,32 @@ public sealed class OfflineGroups : IDisposable
     /// <returns>The table's applied state, or null if this node never had the table.</returns>
     /// <exception cref="InvalidDataException">The log is damaged, or an entry could not be applied.</exception>
     /// <exception cref="StorageException">The table is damaged.</exception>
-    public async Task<AppliedState?> DetachAsync(GroupSpec spec)
+    public async Task<AppliedState?> ApplyAndDropLogAsync(GroupSpec spec)
     {
         ArgumentNullException.ThrowIfNull(spec);
-        if (_log.ReadHardState(spec.GroupId) is not { } hard || _directory.States(spec.GroupId).Names.Count == 0)
+        if (_log.ReadHardState(spec.GroupId) is not { } hardState || _directory.GetTableCopies(spec.GroupId).CopyIds.Count == 0)
             return null;
-        bool keepsHistory = _directory.States(spec.GroupId).Holds(hard.State) && Read(spec, static store => store.HasKeptHistory());
-        using StoredGroupState state = StoredGroupState.Open(
-            spec with { KeepsHistory = keepsHistory }, _directory, hard.State, _environment, Shortest, static () => false);
+        bool keepsHistory = _directory.GetTableCopies(spec.GroupId).Contains(hardState.TableCopyId)
+            && Read(spec, static store => store.IsHistoryEnabled());
+        using RocksGroupStorage state = RocksGroupStorage.Open(
+            spec with { KeepsHistory = keepsHistory }, _directory, hardState.TableCopyId, _environment, MinChangelogLimits,
+            static () => false);
         // Applying stops at an entry that installs a missing snapshot. The table keeps the state that it had before that entry.
         if (!await ApplyAllAsync(spec, state).ConfigureAwait(false) && state.Store.Revision == 0)
             return null;
         state.Flush();
         AppliedState flushed = state.Flushed;
         // Some log entries install a snapshot when they are applied. That changes the hard state, so read it again.
-        hard = _log.ReadHardState(spec.GroupId)!.Value with { SnapshotIndex = flushed.Index, SnapshotTerm = flushed.Term, Members = null };
-        await _log.Enqueue(LogOp.Delete(spec.GroupId, 1, long.MaxValue - 1), LogOp.Put(spec.GroupId, hard)).ConfigureAwait(false);
-        SnapshotPaths.RemoveAll(_directory, spec.GroupId);
+        hardState =
+            _log.ReadHardState(spec.GroupId)!.Value with { SnapshotIndex = flushed.Index, SnapshotTerm = flushed.Term, Members = null };
+        await _log.Enqueue(LogOp.Delete(spec.GroupId, 1, long.MaxValue - 1), LogOp.Put(spec.GroupId, hardState)).ConfigureAwait(false);
+        SnapshotDownloadPaths.RemoveAll(_directory, spec.GroupId);
         return flushed;
     }
 
-    /// <summary>Returns whether this node's copy of the table is marked as having diverged from the Raft leader's copy.</summary>
     public bool HasDiverged(long groupId) =>
-        _log.ReadHardState(groupId) is { } hard && DivergedMark.IsIn(_directory.States(groupId).PathOf(hard.State));
+        _log.ReadHardState(groupId) is { } hardState
+        && DivergenceMarker.ExistsIn(_directory.GetTableCopies(groupId).PathOf(hardState.TableCopyId));
 
     /// <summary>Opens the group's table, runs the given read, and closes the table again.</summary>
     /// <exception cref="StorageException">The table is damaged.</exception>
@@ -79,7 +82,7 @@ public sealed class OfflineGroups : IDisposable
     {
         ArgumentNullException.ThrowIfNull(spec);
         ArgumentNullException.ThrowIfNull(read);
-        string path = _directory.States(spec.GroupId).PathOf(_log.ReadHardState(spec.GroupId)!.Value.State);
+        string path = _directory.GetTableCopies(spec.GroupId).PathOf(_log.ReadHardState(spec.GroupId)!.Value.TableCopyId);
         using TableStore store = TableStore.Open(path, spec.Incarnation, _environment);
         return read(store);
     }
@@ -95,7 +98,7 @@ public sealed class OfflineGroups : IDisposable
             // intact.
             store.Verify();
             store.Checkpoint(path);
-            return (path, SnapshotManifest.Of(id, path, () => store.Applied.Term, cancellationToken));
+            return (path, SnapshotManifest.FromDirectory(id, path, () => store.Applied.Term, cancellationToken));
         });
 
     /// <summary>
@@ -103,10 +106,10 @@ public sealed class OfflineGroups : IDisposable
     /// </summary>
     public async Task QuarantineAsync(long groupId)
     {
-        SnapshotPaths.RemoveAll(_directory, groupId);
+        SnapshotDownloadPaths.RemoveAll(_directory, groupId);
         try
         {
-            if (_log.ReadHardState(groupId) is not null || _directory.States(groupId).Names.Count > 0)
+            if (_log.ReadHardState(groupId) is not null || _directory.GetTableCopies(groupId).CopyIds.Count > 0)
                 await GroupQuarantine.MoveAsync(_directory, _log, groupId).ConfigureAwait(false);
         }
         catch (InvalidDataException)
@@ -126,17 +129,17 @@ public sealed class OfflineGroups : IDisposable
 
     /// <summary>Applies all remaining entries of the group's log to its table.</summary>
     /// <returns>False if an entry could not be applied because it installs a snapshot that is missing from this node.</returns>
-    private async Task<bool> ApplyAllAsync(GroupSpec spec, StoredGroupState state)
+    private async Task<bool> ApplyAllAsync(GroupSpec spec, RocksGroupStorage state)
     {
         AppliedState applied = state.Store.Applied;
         EntryLog entries = new(_log, spec.GroupId);
         entries.Open(applied);
-        await entries.CommitAsync(entries.Last, CancellationToken.None).ConfigureAwait(false);
-        using FailStop failure = new();
+        await entries.CommitAsync(entries.LastIndex, CancellationToken.None).ConfigureAwait(false);
+        using FailStop failStop = new();
         Applier applier = new(
-            entries, state, new AppliedProgress(applied.Index, applied.Revision), new ViewRequests(state.Store), failure, spec.Name,
-            _directory.Identity.Site, new GroupOptions().ApplyBytes, static _ => { });
-        applier.Drain();
-        return failure.Cause is { } cause ? throw new InvalidDataException(cause) : !applier.IsStalled;
+            entries, state, new AppliedProgress(applied.Index, applied.Revision), new RevisionViewRequests(state.Store), failStop,
+            spec.Name, _directory.Identity.SiteId, new GroupOptions().MaxApplyBatchBytes, static _ => { });
+        applier.ApplyAllCommitted();
+        return failStop.Cause is { } cause ? throw new InvalidDataException(cause) : !applier.IsAwaitingSnapshot;
     }
 }

@@ -17,55 +17,54 @@ namespace Regatta.Tables.Hosting;
 /// compacted or when the copy has diverged from the leader's. Thread-safe.
 /// </summary>
 internal sealed partial class SnapshotCatchUp(
-    NodeDirectory directory, GroupContext context, GroupSet groups, GroupLifecycle lifecycle, SnapshotFetches fetches,
+    NodeDirectory directory, GroupContext context, GroupSet groups, GroupLifecycle lifecycle, SnapshotFetchLimiter fetches,
     SnapshotStaging staging, CancellationToken stopping)
 {
     private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotCatchUp>();
-    private readonly ConcurrentDictionary<long, Task> _catchingUp = new();
+    private readonly ConcurrentDictionary<long, Task> _tasksByGroup = new();
 
     /// <summary>Waits for the snapshot fetches in progress to end. No new fetch starts once the node is shutting down.</summary>
-    public Task DrainAsync() => Task.WhenAll(_catchingUp.Values);
+    public Task DrainAsync() => Task.WhenAll(_tasksByGroup.Values);
 
-    /// <summary>Whether the group is fetching or installing a snapshot.</summary>
-    public bool IsRunning(long groupId) => _catchingUp.ContainsKey(groupId);
+    public bool IsRunning(long groupId) => _tasksByGroup.ContainsKey(groupId);
 
-    /// <inheritdoc cref="GroupContext.NeedSnapshot"/>
-    public void Begin(SnapshotNeed need)
+    /// <inheritdoc cref="GroupContext.RequestSnapshot"/>
+    public void Start(SnapshotCatchUpRequest request)
     {
         // Every AppendEntries from the leader triggers this call again, but only one fetch per group is started.
-        if (stopping.IsCancellationRequested || !groups.TryGetSlot(need.GroupId, out GroupSlot? slot))
+        if (stopping.IsCancellationRequested || !groups.TryGetSlot(request.GroupId, out GroupSlot? slot))
             return;
         // LeaderNodeId is 0 when the group needs the snapshot in order to apply a log entry that installs it. SnapshotStaging might already
         // be fetching that snapshot, so do not start a second fetch. If the first one fails, the group calls this method again.
-        if (need.LeaderNodeId == 0 && staging.IsFetching(need.GroupId))
+        if (request.LeaderNodeId == 0 && staging.IsFetching(request.GroupId))
             return;
-        if (need.LeaderNodeId == 0 && context.Members.IsAlone)
+        if (request.LeaderNodeId == 0 && context.Members.IsSingleNode)
         {
             context.FailStop.Trigger(
-                $"Table '{slot.Spec?.Name}' (group {need.GroupId}): the snapshot that log entry {need.LeastIndex} installs is missing from "
-                    + $"{Path.Combine(directory.TablesPath, $"{need.GroupId}")}, and no other node has it. Put it back, "
+                $"Table '{slot.Spec?.Name}' (group {request.GroupId}): the snapshot that log entry {request.MinIndex} installs is "
+                    + $"missing from {Path.Combine(directory.TablesPath, $"{request.GroupId}")}, and no other node has it. Put it back, "
                     + "or start the node with an empty data directory: it then fetches all tables from the leader site.");
             return;
         }
 
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (slot.CatchUpRetries.IsOpen(context.Time) && _catchingUp.TryAdd(need.GroupId, done.Task))
+        if (slot.CatchUpRetries.CanRetry(context.Time) && _tasksByGroup.TryAdd(request.GroupId, done.Task))
             // Switch to the thread pool: the caller may be the Raft log's thread, and the fetch begins with file I/O.
-            _ = Task.Run(() => CatchUpAsync(slot, need, done));
+            _ = Task.Run(() => CatchUpAsync(slot, request, done));
     }
 
-    private async Task CatchUpAsync(GroupSlot slot, SnapshotNeed need, TaskCompletionSource done)
+    private async Task CatchUpAsync(GroupSlot slot, SnapshotCatchUpRequest request, TaskCompletionSource done)
     {
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.Dropped.Token);
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.DropCancellation.Token);
         try
         {
-            if (need.IsOtherHistory && slot.State is { } diverged)
-                DivergedMark.Set(diverged.Directory);
-            FetchedSnapshot fetched = await fetches.RunAsync(need.GroupId, () => FetchAsync(slot, need, ending.Token), ending.Token)
+            if (request.HasDiverged && slot.State is { } state)
+                DivergenceMarker.Set(state.Directory);
+            FetchedSnapshot snapshot = await fetches.RunAsync(request.GroupId, () => FetchAsync(slot, request, linked.Token), linked.Token)
                 .ConfigureAwait(false);
-            if (need.IsOtherHistory)
+            if (request.HasDiverged)
             {
-                await ReplaceHistoryAsync(slot, need, fetched, ending.Token).ConfigureAwait(false);
+                await ReplaceHistoryAsync(slot, request, snapshot, linked.Token).ConfigureAwait(false);
             }
             else
             {
@@ -73,17 +72,17 @@ internal sealed partial class SnapshotCatchUp(
                     slot,
                     _ =>
                     {
-                        SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
+                        SnapshotInstall.Run(slot.State!, context.Log, snapshot, replaced: null);
                         // Return true if the snapshot came from the leader, so that RestartAsync knows that the data matches the leader's.
                         // If LeaderNodeId is 0, the snapshot could have come from any node.
-                        return need.LeaderNodeId != 0;
+                        return request.LeaderNodeId != 0;
                     }).ConfigureAwait(false);
-                LogCaughtUp(need.GroupId, fetched.Applied.Index, need.LeaderNodeId);
+                LogCaughtUp(request.GroupId, snapshot.Applied.Index, request.LeaderNodeId);
             }
 
             slot.CatchUpRetries.RecordSuccess();
         }
-        catch (OperationCanceledException) when (ending.IsCancellationRequested)
+        catch (OperationCanceledException) when (linked.IsCancellationRequested)
         {
             // The node is shutting down, or the table was deleted.
         }
@@ -91,15 +90,15 @@ internal sealed partial class SnapshotCatchUp(
         {
             // A failed fsync stops the node. Other failures need no retry here: the leader's next message or the next divergence check
             // triggers another attempt, which resumes the snapshot download.
-            fetches.StopIfUnsynced(e);
+            fetches.StopNodeOnSyncFailure(e);
             slot.CatchUpRetries.RecordFailure(context.Time);
             // A full disk is reported already, and a line for each attempt might be written to that disk.
-            if (!IsDiskFullFor(need))
-                LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
+            if (!IsDiskFullFor(request))
+                LogNotCaughtUp(e, request.GroupId, request.LeaderNodeId);
         }
         finally
         {
-            _catchingUp.TryRemove(need.GroupId, out _);
+            _tasksByGroup.TryRemove(request.GroupId, out _);
             done.SetResult();
         }
     }
@@ -108,31 +107,36 @@ internal sealed partial class SnapshotCatchUp(
     /// <remarks>
     /// The snapshot should contain all entries that this node has acknowledged, because they might be committed. But a snapshot holds only
     /// committed entries, and the leader might be unable to commit these without this node. To avoid waiting forever, we accept any
-    /// snapshot after <c>BarrierTimeout</c>.
+    /// snapshot after <c>ReadBarrierTimeout</c>.
     /// </remarks>
-    private SnapshotNeed BeginOtherHistory(GroupSlot slot, SnapshotNeed need)
+    private SnapshotCatchUpRequest ChooseReplacementIndex(GroupSlot slot, SnapshotCatchUpRequest request)
     {
-        HistoryReplacement? replacement = slot.Replacement;
-        if (replacement is null || replacement.LeaderNodeId != need.LeaderNodeId)
+        HistoryReplacement? replacement = slot.DivergedCopyReplacement;
+        if (replacement is null || replacement.LeaderNodeId != request.LeaderNodeId)
         {
             // Delete the files of an earlier fetch, because they may contain a history that this leader does not share.
-            SnapshotPaths.OfLeader(directory, need.GroupId).Remove();
-            slot.Replacement = replacement = new HistoryReplacement(need.LeaderNodeId, context.Time.GetTimestamp());
+            SnapshotDownloadPaths.ForCatchUp(directory, request.GroupId).Remove();
+            slot.DivergedCopyReplacement = replacement = new HistoryReplacement(request.LeaderNodeId, context.Time.GetTimestamp());
         }
 
-        return context.Time.GetElapsedTime(replacement.Since) < context.Options.BarrierTimeout ? need : need with { LeastIndex = 0 };
+        return context.Time.GetElapsedTime(replacement.StartedAt) < context.Options.ReadBarrierTimeout
+            ? request
+            : request with { MinIndex = 0 };
     }
 
     /// <summary>Replaces this node's diverged copy with the leader's snapshot, and moves the old copy to quarantine.</summary>
-    private async Task ReplaceHistoryAsync(GroupSlot slot, SnapshotNeed need, FetchedSnapshot fetched, CancellationToken cancellationToken)
+    private async Task ReplaceHistoryAsync(
+        GroupSlot slot, SnapshotCatchUpRequest request, FetchedSnapshot snapshot, CancellationToken cancellationToken)
     {
-        if (slot.State?.Store is not { } former || context.Members.Peer(need.LeaderNodeId) is not { } leader)
+        if (slot.State?.Store is not { } oldStore || context.Members.GetPeer(request.LeaderNodeId) is not { } leader)
             return;
         ReplacedHistory replaced;
-        using (TimeLimit limit = new(context.Options.BarrierTimeout, context.Time, cancellationToken))
+        using (TimeLimit timeout = new(context.Options.ReadBarrierTimeout, context.Time, cancellationToken))
         {
-            long first = await HistoryFork.FindAsync(former, need.GroupId, leader, limit.Token).ConfigureAwait(false);
-            replaced = new ReplacedHistory(slot.Spec!.Name, first, former.Revision, need.LeaderNodeId, context.Time.GetUtcNow());
+            long forkRevision =
+                await DivergencePointFinder.FindAsync(oldStore, request.GroupId, leader, timeout.Token).ConfigureAwait(false);
+            replaced =
+                new ReplacedHistory(slot.Spec!.Name, forkRevision, oldStore.Revision, request.LeaderNodeId, context.Time.GetUtcNow());
         }
 
         bool isReplaced = false;
@@ -142,77 +146,81 @@ internal sealed partial class SnapshotCatchUp(
             {
                 // Check again that our copy differs from the leader's, because another node may have become leader during the fetch. The
                 // group is stopped now, so the answer can no longer change.
-                isReplaced = group.DiffersFrom(need.LeaderNodeId);
+                isReplaced = group.HasDivergedFrom(request.LeaderNodeId);
                 if (!isReplaced)
                 {
-                    fetched.Paths.Remove();
-                    return group.Withheld is null;
+                    snapshot.Paths.Remove();
+                    return group.UnavailableReason is null;
                 }
 
-                SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced);
-                slot.State!.Quarantine();
+                SnapshotInstall.Run(slot.State!, context.Log, snapshot, replaced);
+                slot.State!.QuarantineReplaced();
                 return true;
             }).ConfigureAwait(false);
-        slot.Replacement = null;
+        slot.DivergedCopyReplacement = null;
         if (!isReplaced)
             return;
         if (replaced.HasLostRevisions)
             LogRevisionsLost(
-                replaced.Table, need.GroupId, replaced.FirstRevision, replaced.LastRevision, need.LeaderNodeId, directory.QuarantineRoot);
+                replaced.Table, request.GroupId, replaced.FirstRevision, replaced.LastRevision, request.LeaderNodeId,
+                directory.QuarantineRoot);
         else
-            LogHistoryReplaced(replaced.Table, need.GroupId, need.LeaderNodeId, directory.QuarantineRoot);
+            LogHistoryReplaced(replaced.Table, request.GroupId, request.LeaderNodeId, directory.QuarantineRoot);
     }
 
-    private async Task<FetchedSnapshot> FetchAsync(GroupSlot slot, SnapshotNeed need, CancellationToken cancellationToken)
+    private async Task<FetchedSnapshot> FetchAsync(GroupSlot slot, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
     {
-        await slot.Fetching.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await slot.SnapshotFetchLock.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            return await FetchOneAsync(slot, need, cancellationToken).ConfigureAwait(false);
+            return await FetchLockedAsync(slot, request, cancellationToken).ConfigureAwait(false);
         }
         finally
         {
-            slot.Fetching.Release();
+            slot.SnapshotFetchLock.Release();
         }
     }
 
-    private async Task<FetchedSnapshot> FetchOneAsync(GroupSlot slot, SnapshotNeed need, CancellationToken cancellationToken)
+    private async Task<FetchedSnapshot> FetchLockedAsync(
+        GroupSlot slot, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
     {
-        GroupSpec spec = slot.Spec ?? throw new InvalidOperationException($"Group {need.GroupId} was never started.");
-        if (need.IsOtherHistory)
-            need = BeginOtherHistory(slot, need);
+        GroupSpec spec = slot.Spec ?? throw new InvalidOperationException($"Group {request.GroupId} was never started.");
+        if (request.HasDiverged)
+            request = ChooseReplacementIndex(slot, request);
         SnapshotFetch fetch = new(
-            SnapshotPaths.OfLeader(directory, need.GroupId), need.GroupId, spec.Incarnation,
-            fetches.OptionsFor(slot, mustShrink: IsDiskFullFor(need), isForMajority: false), context.Time,
+            SnapshotDownloadPaths.ForCatchUp(directory, request.GroupId), request.GroupId, spec.Incarnation,
+            fetches.CreateOptions(slot, mustShrink: IsDiskFullFor(request), isForMajority: false), context.Time,
             context.Loggers.CreateLogger<SnapshotFetch>());
-        if (need.LeaderNodeId == 0)
-            return await FetchFromAnyAsync(fetch, need, cancellationToken).ConfigureAwait(false);
-        IPeer leader = context.Members.Peer(need.LeaderNodeId)
-            ?? throw new InvalidOperationException($"Group {need.GroupId} cannot fetch from itself.");
-        return await RunAsync(fetch, leader, need, cancellationToken).ConfigureAwait(false);
+        if (request.LeaderNodeId == 0)
+            return await FetchFromAnyAsync(fetch, request, cancellationToken).ConfigureAwait(false);
+        IPeer leader = context.Members.GetPeer(request.LeaderNodeId)
+            ?? throw new InvalidOperationException($"Group {request.GroupId} cannot fetch from itself.");
+        return await FetchFromPeerAsync(fetch, leader, request, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task<FetchedSnapshot> RunAsync(SnapshotFetch fetch, IPeer peer, SnapshotNeed need, CancellationToken cancellationToken)
+    private async Task<FetchedSnapshot> FetchFromPeerAsync(
+        SnapshotFetch fetch, IPeer peer, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
     {
-        SnapshotOpenRequest wanted = new(need.LeastIndex, 0, IsDiskFullFor(need) ? SnapshotOpenRequest.Compacted : 0);
-        FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
-        return fetched with
+        SnapshotOpenRequest openRequest = new(request.MinIndex, 0, IsDiskFullFor(request) ? SnapshotOpenRequest.CompactedSentinelHash : 0);
+        FetchedSnapshot snapshot = await fetch.RunAsync(peer, openRequest, cancellationToken).ConfigureAwait(false);
+        return snapshot with
         {
-            Members = await MembersRequest.AskAsync(peer, need.GroupId, fetched.Applied.Index, context.Members, cancellationToken)
+            Members = await MembersRequest.SendAsync(peer, request.GroupId, snapshot.Applied.Index, context.Members, cancellationToken)
                 .ConfigureAwait(false),
         };
     }
 
-    private bool IsDiskFullFor(SnapshotNeed need) => groups.Find(need.GroupId) is { IsOutOfSpace: true };
+    private bool IsDiskFullFor(SnapshotCatchUpRequest request) => groups.Find(request.GroupId) is { IsOutOfSpace: true };
 
-    private async Task<FetchedSnapshot> FetchFromAnyAsync(SnapshotFetch fetch, SnapshotNeed need, CancellationToken cancellationToken)
+    private async Task<FetchedSnapshot> FetchFromAnyAsync(
+        SnapshotFetch fetch, SnapshotCatchUpRequest request, CancellationToken cancellationToken)
     {
         Exception? cause = null;
-        foreach (IPeer peer in context.Members.Others)
+        foreach (IPeer peer in context.Members.Peers)
         {
             try
             {
-                return await RunAsync(fetch, peer, need, cancellationToken).ConfigureAwait(false);
+                return await FetchFromPeerAsync(fetch, peer, request, cancellationToken).ConfigureAwait(false);
             }
             catch (Exception e) when (e is not SyncFailedException && !cancellationToken.IsCancellationRequested)
             {
@@ -220,7 +228,8 @@ internal sealed partial class SnapshotCatchUp(
             }
         }
 
-        throw new InvalidOperationException($"Group {need.GroupId}: no other node has a snapshot up to index {need.LeastIndex}.", cause);
+        throw new InvalidOperationException(
+            $"Group {request.GroupId}: no other node has a snapshot up to index {request.MinIndex}.", cause);
     }
 
     [LoggerMessage(

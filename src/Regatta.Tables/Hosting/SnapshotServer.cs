@@ -13,69 +13,69 @@ internal sealed class SnapshotServer : IAsyncDisposable
 {
     private readonly GroupSet _groups;
     private readonly GroupContext _context;
-    private readonly CompactedSnapshots _compacted;
-    private long _lastReader = SnapshotSource.FirstBackupReader;
+    private readonly CompactedSnapshotFactory _compactedSnapshots;
+    private long _lastBackupClientId = SnapshotSource.FirstBackupClientId;
 
     /// <param name="bytesPerSecond">The rate limit for sending snapshots, or 0 for no limit.</param>
-    public SnapshotServer(GroupContext context, GroupSet groups, CompactedSnapshots compacted, long bytesPerSecond)
+    public SnapshotServer(GroupContext context, GroupSet groups, CompactedSnapshotFactory compacted, long bytesPerSecond)
     {
-        (_groups, _context, _compacted) = (groups, context, compacted);
+        (_groups, _context, _compactedSnapshots) = (groups, context, compacted);
         SnapshotSourceOptions options = new() { BytesPerSecond = bytesPerSecond, MinFreeBytes = context.Disk.LowWaterBytes };
-        Source = new SnapshotSource(context.ScratchPath, Origin, options, context.Time, context.Loggers.CreateLogger<SnapshotSource>());
+        Source = new SnapshotSource(context.ScratchPath, FindOrigin, options, context.Time, context.Loggers.CreateLogger<SnapshotSource>());
     }
 
     public SnapshotSource Source { get; }
 
-    /// <inheritdoc cref="IGroupHost.ServeFilesAsync"/>
-    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
-        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    /// <inheritdoc cref="IGroupHost.ServeSnapshotAsync"/>
+    public async ValueTask<ReadOnlyMemory<byte>> ServeSnapshotAsync(
+        Guid clientId, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         // Give the remote reader a negative id, so that it cannot collide with the node ids of this site.
-        long reader = BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue;
-        ReadOnlyMemory<byte> reply = await ServeAsync(reader, groupId, call, request, cancellationToken).ConfigureAwait(false);
+        long readerId = BitConverter.ToInt64(clientId.ToByteArray()) | long.MinValue;
+        ReadOnlyMemory<byte> reply = await ServeAsync(readerId, groupId, call, request, cancellationToken).ConfigureAwait(false);
         return (PeerMethod)call == PeerMethod.SnapshotRead && SnapshotReadReply.IsGone(reply.Span)
-            ? await PeerSnapshots.ReadAsync(_context.Members.Others, groupId, request, _context.Time, cancellationToken)
+            ? await PeerSnapshotReader.ReadAsync(_context.Members.Peers, groupId, request, _context.Time, cancellationToken)
                 .ConfigureAwait(false)
             : reply;
     }
 
-    /// <inheritdoc cref="IGroupHost.CopyAsync"/>
-    public Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
+    /// <inheritdoc cref="IGroupHost.CheckpointTableAsync"/>
+    public Task<ISnapshotFileSet> CopyAsync(long groupId, long minRevision, CancellationToken cancellationToken)
     {
-        long reader = Interlocked.Increment(ref _lastReader);
-        RemoteSitePeer here = new((call, request, token) => ServeAsync(reader, groupId, call, request, token).AsTask());
-        SnapshotCalls calls = new(here, groupId, new SnapshotFetchOptions { IsPaced = false }, _context.Time);
-        return TableCopy.OpenAsync(calls, Source.Keep, leastRevision, cancellationToken);
+        long readerId = Interlocked.Increment(ref _lastBackupClientId);
+        RemoteSitePeer localPeer = new((call, request, token) => ServeAsync(readerId, groupId, call, request, token).AsTask());
+        SnapshotRpcClient client = new(localPeer, groupId, new SnapshotFetchOptions { UsesTransferWindow = false }, _context.Time);
+        return PinnedTableSnapshot.OpenAsync(client, Source.Pin, minRevision, cancellationToken);
     }
 
     public ValueTask DisposeAsync() => Source.DisposeAsync();
 
     private async ValueTask<ReadOnlyMemory<byte>> ServeAsync(
-        long reader, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+        long readerId, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         PeerMethod method = (PeerMethod)call;
         if (method is not (PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose))
             throw new InvalidDataException($"Call {call} is not a call for files.");
-        _ = _groups.RunningSlot(groupId);
-        return await Source.HandleAsync(reader, groupId, method, request, cancellationToken).ConfigureAwait(false);
+        _ = _groups.GetRunningSlot(groupId);
+        return await Source.HandleAsync(readerId, groupId, method, request, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Finds the data from which to create a snapshot. Returns null if it is not available on this node.</summary>
-    /// <param name="staged">
+    /// <param name="stagedHash">
     /// 0 to serve the live table, or the hash of a downloaded snapshot that awaits installation. See
-    /// <see cref="SnapshotOpenRequest.Staged"/>.
+    /// <see cref="SnapshotOpenRequest.StagedHash"/>.
     /// </param>
-    private SnapshotOrigin? Origin(long groupId, UInt128 staged)
+    private SnapshotCallbacks? FindOrigin(long groupId, UInt128 stagedHash)
     {
         if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, State: { } state })
             return null;
-        if (staged == 0)
-            return new SnapshotOrigin(state.Checkpoint, () => state.Store.Applied, () => group.Term);
-        if (staged == SnapshotOpenRequest.Compacted)
-            return Origin(groupId, 0) is { } whole ? _compacted.Of(state, whole) : null;
-        if (state.PathOfStaged(staged) is not { } directory)
+        if (stagedHash == 0)
+            return new SnapshotCallbacks(state.Checkpoint, () => state.Store.Applied, () => group.Term);
+        if (stagedHash == SnapshotOpenRequest.CompactedSentinelHash)
+            return FindOrigin(groupId, 0) is { } fullOrigin ? _compactedSnapshots.CreateOrigin(state, fullOrigin) : null;
+        if (state.FindStagedPath(stagedHash) is not { } directory)
             return null;
         AppliedState applied = TableStore.ReadFlushed(directory);
-        return new SnapshotOrigin(target => DurableFile.LinkFiles(directory, target), () => applied, () => applied.Term);
+        return new SnapshotCallbacks(target => DurableFile.LinkFiles(directory, target), () => applied, () => applied.Term);
     }
 }

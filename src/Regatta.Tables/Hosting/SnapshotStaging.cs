@@ -22,165 +22,166 @@ namespace Regatta.Tables.Hosting;
 /// snapshot keeps it until the node's table reaches the snapshot's revision.
 /// </remarks>
 internal sealed partial class SnapshotStaging(
-    NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, SnapshotFetches fetches,
+    NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, SnapshotFetchLimiter fetches,
     CancellationToken stopping)
 {
-    private static readonly TimeSpan LongestFetchOfFile = TimeSpan.FromMinutes(10);
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan RestoreReadTimeout = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
     private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotStaging>();
-    private readonly ConcurrentDictionary<long, Task> _staging = new();
+    private readonly ConcurrentDictionary<long, Task> _tasksByGroup = new();
 
-    /// <summary>Returns whether the group is downloading a snapshot from another node of this site, to install it later.</summary>
-    public bool IsFetching(long groupId) => _staging.ContainsKey(groupId);
+    public bool IsFetching(long groupId) => _tasksByGroup.ContainsKey(groupId);
 
     /// <summary>Waits for the background snapshot fetches to end. No new fetch starts once the node is shutting down.</summary>
-    public Task DrainAsync() => Task.WhenAll(_staging.Values);
+    public Task DrainAsync() => Task.WhenAll(_tasksByGroup.Values);
 
-    /// <inheritdoc cref="IGroupHost.StageAsync"/>
+    /// <inheritdoc cref="IGroupHost.StageRemoteSnapshotAsync"/>
     public Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken) =>
-        StageAndSpreadAsync(groupId, remote, built: null, wanted, copied, cancellationToken);
+        long groupId, RemoteSiteCall remote, SnapshotOpenRequest request, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        StageOnMajorityAsync(groupId, remote, built: null, request, sourceTable, cancellationToken);
 
     /// <inheritdoc cref="IGroupHost.StageFilesAsync"/>
     public Task<InstallCommand> StageFilesAsync(
-        long groupId, ITableFiles files, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken) =>
-        StageAndSpreadAsync(
-            groupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, files as BuiltSnapshot, wanted, copied,
+        long groupId, ISnapshotFileSet files, SnapshotOpenRequest request, Incarnation? sourceTable, CancellationToken cancellationToken) =>
+        StageOnMajorityAsync(
+            groupId, new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync, files as BuiltSnapshot, request, sourceTable,
             cancellationToken);
 
-    private async Task<InstallCommand> StageAndSpreadAsync(
-        long groupId, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest wanted, Incarnation? copied,
+    private async Task<InstallCommand> StageOnMajorityAsync(
+        long groupId, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
         CancellationToken cancellationToken)
     {
-        GroupSlot slot = groups.RunningSlot(groupId);
-        CancellationToken dropped = slot.Dropped.Token;
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropped);
+        GroupSlot slot = groups.GetRunningSlot(groupId);
+        CancellationToken dropToken = slot.DropCancellation.Token;
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropToken);
         try
         {
-            InstallCommand install = await StageHereAsync(slot, remote, built, wanted, copied, ending.Token).ConfigureAwait(false);
-            await SpreadAsync(slot, install, ending.Token).ConfigureAwait(false);
+            InstallCommand install = await StageLocallyAsync(slot, remote, built, request, sourceTable, linked.Token).ConfigureAwait(false);
+            await DistributeAsync(slot, install, linked.Token).ConfigureAwait(false);
             return install;
         }
-        catch (OperationCanceledException) when (dropped.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
+        catch (OperationCanceledException) when (dropToken.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            throw GroupSet.NotRunning(groupId);
+            throw GroupSet.NotRunningError(groupId);
         }
         catch (SyncFailedException e)
         {
-            fetches.StopIfUnsynced(e);
+            fetches.StopNodeOnSyncFailure(e);
             throw;
         }
     }
 
     /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>
     /// <returns>True if this node already has the snapshot, so that no download is needed.</returns>
-    public bool StageFrom(long fromNode, long groupId, UInt128 files)
+    public bool EnsureStagingFromPeer(long fromNode, long groupId, UInt128 snapshotHash)
     {
-        if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.Peer(fromNode) is not { } peer)
+        if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.GetPeer(fromNode) is not { } peer)
             return false;
-        if (Holds(slot, files))
+        if (HasSnapshot(slot, snapshotHash))
             return true;
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (!stopping.IsCancellationRequested && slot.StagingRetries.IsOpen(context.Time) && _staging.TryAdd(groupId, done.Task))
-            _ = StageFromAsync(slot, peer, files, done);
+        if (!stopping.IsCancellationRequested && slot.StagingRetries.CanRetry(context.Time) && _tasksByGroup.TryAdd(groupId, done.Task))
+            _ = StageFromAsync(slot, peer, snapshotHash, done);
         return false;
     }
 
-    private async Task<InstallCommand> StageHereAsync(
-        GroupSlot slot, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest wanted, Incarnation? copied,
+    private async Task<InstallCommand> StageLocallyAsync(
+        GroupSlot slot, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest request, Incarnation? sourceTable,
         CancellationToken cancellationToken)
     {
-        await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await slot.SnapshotStagingLock.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            if (slot.State?.NewestStaged is { } staged && staged.Revision >= wanted.LeastRevision)
+            if (slot.State?.NewestStaged is { } staged && staged.Revision >= request.MinRevision)
                 return staged;
             // The fetch checks the disks only for files that it lacks. So link none if a majority has no room for them.
-            if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.LeastBytes)
-                built.LinkInto(SnapshotPaths.OfStaged(directory, slot.Spec!.GroupId));
+            if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.MinFreeBytes)
+                built.LinkInto(SnapshotDownloadPaths.ForStaging(directory, slot.Spec!.GroupId));
             return await fetches.RunAsync(
-                slot.Spec!.GroupId, () => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken),
+                slot.Spec!.GroupId,
+                () => FetchAndStageAsync(slot, new RemoteSitePeer(remote), request, sourceTable, Verify, cancellationToken),
                 cancellationToken).ConfigureAwait(false);
         }
         finally
         {
-            slot.Staging.Release();
+            slot.SnapshotStagingLock.Release();
         }
     }
 
-    private async Task StageFromAsync(GroupSlot slot, IPeer peer, UInt128 files, TaskCompletionSource done)
+    private async Task StageFromAsync(GroupSlot slot, IPeer peer, UInt128 snapshotHash, TaskCompletionSource done)
     {
         long groupId = slot.Spec!.GroupId;
-        SnapshotOpenRequest wanted = new(0, 0, files);
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.Dropped.Token);
+        SnapshotOpenRequest request = new(0, 0, snapshotHash);
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(stopping, slot.DropCancellation.Token);
         try
         {
-            await slot.Staging.WaitAsync(ending.Token).ConfigureAwait(false);
+            await slot.SnapshotStagingLock.WaitAsync(linked.Token).ConfigureAwait(false);
             try
             {
                 // The snapshot may have been fetched while this call waited for the lock.
-                if (!Holds(slot, files))
+                if (!HasSnapshot(slot, snapshotHash))
                     await fetches.RunAsync(
-                        groupId, () => FetchStateAsync(slot, peer, wanted, copied: null, static _ => { }, ending.Token), ending.Token)
+                        groupId, () => FetchAndStageAsync(slot, peer, request, sourceTable: null, static _ => { }, linked.Token),
+                        linked.Token)
                         .ConfigureAwait(false);
                 slot.StagingRetries.RecordSuccess();
-                slot.Group?.Current.Resume();
+                slot.Group?.Current.ResumeApplying();
             }
             finally
             {
-                slot.Staging.Release();
+                slot.SnapshotStagingLock.Release();
             }
         }
-        catch (OperationCanceledException) when (ending.IsCancellationRequested)
+        catch (OperationCanceledException) when (linked.IsCancellationRequested)
         {
             // The node is shutting down, or the table was deleted.
         }
         catch (Exception e)
         {
             // Do not retry here. The node that offers the snapshot will ask us again, and the fetch then resumes where it stopped.
-            fetches.StopIfUnsynced(e);
+            fetches.StopNodeOnSyncFailure(e);
             slot.StagingRetries.RecordFailure(context.Time);
             LogNotStaged(e, groupId, peer.NodeId);
         }
         finally
         {
-            _staging.TryRemove(groupId, out _);
+            _tasksByGroup.TryRemove(groupId, out _);
             done.SetResult();
         }
     }
 
     /// <summary>Downloads and validates a snapshot, and returns the command that installs it.</summary>
-    /// <param name="copied">
+    /// <param name="sourceTable">
     /// If the snapshot was taken from a different table, that table's unique id; otherwise null. See <see cref="StageAsync"/>.
     /// </param>
-    /// <param name="check">Validates the fetched snapshot; throws to reject it.</param>
-    private async Task<InstallCommand> FetchStateAsync(
-        GroupSlot slot, IPeer peer, SnapshotOpenRequest wanted, Incarnation? copied, Action<FetchedSnapshot> check,
+    /// <param name="validate">Validates the fetched snapshot; throws to reject it.</param>
+    private async Task<InstallCommand> FetchAndStageAsync(
+        GroupSlot slot, IPeer peer, SnapshotOpenRequest request, Incarnation? sourceTable, Action<FetchedSnapshot> validate,
         CancellationToken cancellationToken)
     {
         GroupSpec spec = slot.Spec!;
-        SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
-        SnapshotFetchOptions options = fetches.OptionsFor(slot, mustShrink: wanted.IsCompacted, isForMajority: peer is RemoteSitePeer);
+        SnapshotDownloadPaths paths = SnapshotDownloadPaths.ForStaging(directory, spec.GroupId);
+        SnapshotFetchOptions options = fetches.CreateOptions(slot, mustShrink: request.IsCompacted, isForMajority: peer is RemoteSitePeer);
         // Allow more time for a snapshot of a different table, as in a restore from a backup. In a restore, the client supplies the files
         // and might have to download them first.
-        if (copied is not null)
-            options = options with { CallTimeout = LongestFetchOfFile, IsPaced = false, AcceptsCompacted = false };
+        if (sourceTable is not null)
+            options = options with { CallTimeout = RestoreReadTimeout, UsesTransferWindow = false, AcceptsCompacted = false };
         SnapshotFetch fetch = new(
-            paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
-        FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
+            paths, spec.GroupId, sourceTable ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+        FetchedSnapshot snapshot = await fetch.RunAsync(peer, request, cancellationToken).ConfigureAwait(false);
         try
         {
             // Reject the snapshot if it is not newer than the table, which may have caught up during the fetch.
-            SiteEpoch epoch = TableStore.ReadFlushed(paths.State).Epoch;
-            if (slot.State is { } state && (epoch, fetched.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
-                && copied is null)
+            SiteEpoch epoch = TableStore.ReadFlushed(paths.CompleteFiles).Epoch;
+            if (slot.State is { } state && (epoch, snapshot.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
+                && sourceTable is null)
                 throw new SnapshotUnavailableException(
                     SnapshotRefusal.Behind,
-                    $"The snapshot is at revision {fetched.Applied.Revision}, but the table is already at {state.Store.Revision}.");
-            await Task.Run(() => check(fetched), cancellationToken).ConfigureAwait(false);
-            if (copied is not null)
-                fetched = await Task.Run(() => Rename(fetched, spec.Incarnation, cancellationToken), cancellationToken)
+                    $"The snapshot is at revision {snapshot.Applied.Revision}, but the table is already at {state.Store.Revision}.");
+            await Task.Run(() => validate(snapshot), cancellationToken).ConfigureAwait(false);
+            if (sourceTable is not null)
+                snapshot = await Task.Run(() => ChangeIncarnation(snapshot, spec.Incarnation, cancellationToken), cancellationToken)
                     .ConfigureAwait(false);
         }
         catch (Exception e) when (e is SnapshotUnavailableException or InvalidDataException)
@@ -190,9 +191,9 @@ internal sealed partial class SnapshotStaging(
             throw;
         }
 
-        (slot.State ?? throw GroupSet.NotRunning(spec.GroupId)).Stage(fetched.Files, paths.State);
+        (slot.State ?? throw GroupSet.NotRunningError(spec.GroupId)).StageSnapshot(snapshot.ContentHash, paths.CompleteFiles);
         paths.Remove();
-        InstallCommand install = slot.State.InstallOf(fetched.Files) ?? throw GroupSet.NotRunning(spec.GroupId);
+        InstallCommand install = slot.State.CreateInstallCommand(snapshot.ContentHash) ?? throw GroupSet.NotRunningError(spec.GroupId);
         LogStaged(spec.Name, spec.GroupId, install.Revision);
         return install;
     }
@@ -201,19 +202,19 @@ internal sealed partial class SnapshotStaging(
     /// Checks that a snapshot from another site can be opened and matches its manifest. The check uses a hard-linked copy.
     /// </summary>
     /// <remarks>If the installation of a bad snapshot were committed, every node would fail on that entry, even after a restart.</remarks>
-    private void Verify(FetchedSnapshot fetched)
+    private void Verify(FetchedSnapshot snapshot)
     {
-        string copy = Path.Combine(directory.ScratchPath, $"try{fetched.Group}");
+        string copy = Path.Combine(directory.ScratchPath, $"try{snapshot.Group}");
         try
         {
-            DurableFile.LinkFiles(fetched.Paths.State, copy);
-            using TableStore store = TableStore.Open(copy, fetched.Applied.Incarnation, environment);
-            if (store.Applied != fetched.Applied)
-                throw new InvalidDataException($"The snapshot was announced as {fetched.Applied}, but contains {store.Applied}.");
+            DurableFile.LinkFiles(snapshot.Paths.CompleteFiles, copy);
+            using TableStore store = TableStore.Open(copy, snapshot.Applied.Incarnation, environment);
+            if (store.Applied != snapshot.Applied)
+                throw new InvalidDataException($"The snapshot was announced as {snapshot.Applied}, but contains {store.Applied}.");
         }
         catch (StorageException e)
         {
-            throw new InvalidDataException($"The snapshot {fetched.Applied} cannot be opened: {e.Message}", e);
+            throw new InvalidDataException($"The snapshot {snapshot.Applied} cannot be opened: {e.Message}", e);
         }
         finally
         {
@@ -226,20 +227,20 @@ internal sealed partial class SnapshotStaging(
     /// Rewrites a snapshot that was taken from a different table, so that it carries this table's unique id (incarnation). The other nodes
     /// then receive the rewritten files.
     /// </summary>
-    private FetchedSnapshot Rename(FetchedSnapshot fetched, Incarnation incarnation, CancellationToken cancellationToken)
+    private FetchedSnapshot ChangeIncarnation(FetchedSnapshot snapshot, Incarnation incarnation, CancellationToken cancellationToken)
     {
-        string copy = Path.Combine(directory.ScratchPath, $"rename{fetched.Group}");
+        string copy = Path.Combine(directory.ScratchPath, $"rename{snapshot.Group}");
         try
         {
-            DurableFile.LinkFiles(fetched.Paths.State, copy);
-            TableStore.Rename(copy, incarnation, environment);
-            Directory.Delete(fetched.Paths.State, recursive: true);
+            DurableFile.LinkFiles(snapshot.Paths.CompleteFiles, copy);
+            TableStore.ChangeIncarnation(copy, incarnation, environment);
+            Directory.Delete(snapshot.Paths.CompleteFiles, recursive: true);
             using TableStore store = TableStore.Open(copy, incarnation, environment);
-            store.Checkpoint(fetched.Paths.State);
+            store.Checkpoint(snapshot.Paths.CompleteFiles);
         }
         catch (StorageException e)
         {
-            throw new InvalidDataException($"The copy {fetched.Applied} cannot be changed: {e.Message}", e);
+            throw new InvalidDataException($"The copy {snapshot.Applied} cannot be changed: {e.Message}", e);
         }
         finally
         {
@@ -247,38 +248,40 @@ internal sealed partial class SnapshotStaging(
                 Directory.Delete(copy, recursive: true);
         }
 
-        SnapshotManifest renamed = SnapshotManifest.Of(Guid.Empty, fetched.Paths.State, static () => 0, cancellationToken);
-        return fetched with { Applied = renamed.Applied, Files = StagedSnapshot.HashOf(renamed) };
+        SnapshotManifest manifest =
+            SnapshotManifest.FromDirectory(Guid.Empty, snapshot.Paths.CompleteFiles, static () => 0, cancellationToken);
+        return snapshot with { Applied = manifest.Applied, ContentHash = StagedSnapshotHash.ComputeHash(manifest) };
     }
 
     /// <summary>
     /// Asks the other nodes to fetch the snapshot, and waits until a majority of the site, counting this node, has it. Returns early if the
     /// table reaches the snapshot's revision, which makes the snapshot unnecessary.
     /// </summary>
-    private async Task SpreadAsync(GroupSlot slot, InstallCommand install, CancellationToken cancellationToken)
+    private async Task DistributeAsync(GroupSlot slot, InstallCommand install, CancellationToken cancellationToken)
     {
         long groupId = slot.Spec!.GroupId;
         SiteMembers members = context.Members;
-        IPeer[] others = [.. members.Others];
-        int needed = members.Ids.Length / 2;
+        IPeer[] peers = [.. members.Peers];
+        int requiredCount = members.Ids.Length / 2;
         byte[] request = new byte[16];
-        BinaryPrimitives.WriteUInt128LittleEndian(request, install.Files);
+        BinaryPrimitives.WriteUInt128LittleEndian(request, install.FilesHash);
         while (slot.State!.Store is var store && install.Advances(install.Incarnation, store.Revision, store.Epoch))
         {
-            bool[] have = await Task.WhenAll(others.Where(static peer => peer.IsConnected)
-                .Select(peer => HasAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
-            if (have.Count(static one => one) >= needed)
+            bool[] results = await Task.WhenAll(peers.Where(static peer => peer.IsConnected)
+                .Select(peer => RequestStagingAsync(peer, groupId, request, cancellationToken))).ConfigureAwait(false);
+            if (results.Count(static isStaged => isStaged) >= requiredCount)
                 return;
-            await Task.Delay(AskAgain, context.Time, cancellationToken).ConfigureAwait(false);
+            await Task.Delay(PollInterval, context.Time, cancellationToken).ConfigureAwait(false);
         }
     }
 
-    private async Task<bool> HasAsync(IPeer peer, long groupId, ReadOnlyMemory<byte> files, CancellationToken cancellationToken)
+    private async Task<bool> RequestStagingAsync(
+        IPeer peer, long groupId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(context.Options.AppendTimeout, context.Time, cancellationToken);
+        using TimeLimit timeout = new(context.Options.AppendTimeout, context.Time, cancellationToken);
         try
         {
-            ReadOnlyMemory<byte> reply = await peer.CallAsync(groupId, PeerMethod.Stage, files, limit.Token).ConfigureAwait(false);
+            ReadOnlyMemory<byte> reply = await peer.CallAsync(groupId, PeerMethod.Stage, request, timeout.Token).ConfigureAwait(false);
             return reply.Span is [1];
         }
         catch (Exception e) when (e is IOException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
@@ -287,7 +290,7 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    private static bool Holds(GroupSlot slot, UInt128 files) => slot.State?.Holds(files) ?? false;
+    private static bool HasSnapshot(GroupSlot slot, UInt128 snapshotHash) => slot.State?.HasSnapshot(snapshotHash) ?? false;
 
     [LoggerMessage(Level = LogLevel.Information, Message = "Snapshot of table {Table} (group {Group}) at revision {Revision} is staged")]
     private partial void LogStaged(string table, long group, long revision);

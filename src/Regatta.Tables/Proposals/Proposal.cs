@@ -15,24 +15,23 @@ internal enum ProposalStage : byte
     /// <summary>In a log entry: it can no longer be withdrawn.</summary>
     InEntry,
 
-    /// <summary>The outcome is decided.</summary>
     Done,
 }
 
 /// <summary>
 /// One proposed command and its waiting caller. Pooled: returned to the pool when the caller has read the result and nothing else refers to
-/// the object. <see cref="Stage"/> and <see cref="CancelRequested"/> are guarded by the batcher's lock.
+/// the object. <see cref="Stage"/> and <see cref="IsCancelRequested"/> are guarded by the batcher's lock.
 /// </summary>
 internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
 {
-    private const int PoolSize = 256;
+    private const int MaxPoolSize = 256;
 
     [ThreadStatic]
     private static Stack<Proposal>? _pool;
 
     private ManualResetValueTaskSourceCore<ProposalOutcome> _completion = new() { RunContinuationsAsynchronously = true };
     private CancellationTokenRegistration _cancellation;
-    private Batcher _owner = null!;
+    private ProposalBatcher _batcher = null!;
 
     private Proposal()
     {
@@ -41,14 +40,14 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
     public TableCommand Command { get; private set; } = null!;
 
     /// <summary>Bytes that the command adds to an entry.</summary>
-    public long Bytes { get; private set; }
+    public long EncodedBytes { get; private set; }
 
     public ProposalStage Stage { get; set; }
 
     /// <summary>
     /// Whether the caller cancelled while its command was being encoded. The cancellation takes effect right after encoding.
     /// </summary>
-    public bool CancelRequested { get; set; }
+    public bool IsCancelRequested { get; set; }
 
     /// <summary>
     /// The command's result. It is set while the entry is being applied, and returned to the caller only once the write has succeeded.
@@ -57,17 +56,17 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
 
     public ValueTask<ProposalOutcome> Outcome => new(this, _completion.Version);
 
-    public static Proposal Rent(Batcher owner, TableCommand command, long bytes)
+    public static Proposal Rent(ProposalBatcher batcher, TableCommand command, long bytes)
     {
         Proposal proposal = _pool is { Count: > 0 } pool ? pool.Pop() : new Proposal();
-        proposal._owner = owner;
+        proposal._batcher = batcher;
         proposal.Command = command;
-        proposal.Bytes = bytes;
+        proposal.EncodedBytes = bytes;
         return proposal;
     }
 
     /// <summary>Registers for cancellation. May cancel synchronously: call without locks held.</summary>
-    public void Watch(CancellationToken cancellationToken)
+    public void RegisterCancellation(CancellationToken cancellationToken)
     {
         if (!cancellationToken.CanBeCanceled)
             return;
@@ -75,7 +74,7 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
             static state =>
             {
                 var proposal = (Proposal)state!;
-                proposal._owner.Cancel(proposal);
+                proposal._batcher.Cancel(proposal);
             },
             this);
     }
@@ -92,10 +91,10 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
     {
         ProposalOutcome outcome = _completion.GetResult(token);
         // Unregister fails if the cancellation callback has started. The callback may still use this object, so it must not be pooled.
-        bool isFree = _cancellation == default || _cancellation.Unregister();
+        bool isUnregistered = _cancellation == default || _cancellation.Unregister();
         // Only successful proposals can be reused: a failed one may still be referenced by the queue or an entry.
-        if (isFree && outcome.Result is not null)
-            Return();
+        if (isUnregistered && outcome.Result is not null)
+            ReturnToPool();
         return outcome;
     }
 
@@ -105,17 +104,17 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
         Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
         _completion.OnCompleted(continuation, state, token, flags);
 
-    private void Return()
+    private void ReturnToPool()
     {
         Stack<Proposal> pool = _pool ??= new Stack<Proposal>();
-        if (pool.Count >= PoolSize)
+        if (pool.Count >= MaxPoolSize)
             return;
         _completion.Reset();
         _cancellation = default;
-        _owner = null!;
+        _batcher = null!;
         Command = null!;
         Result = null;
-        CancelRequested = false;
+        IsCancelRequested = false;
         Stage = ProposalStage.Waiting;
         pool.Push(this);
     }

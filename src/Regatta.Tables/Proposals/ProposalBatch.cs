@@ -7,47 +7,47 @@ namespace Regatta.Tables.Proposals;
 /// <summary>
 /// The proposals that share one Raft log entry, in the order of its commands. Completes them when the entry is applied or fails.
 /// </summary>
-internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IProposalWaiters
+internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposals) : IProposalWaiters
 {
-    private readonly TaskCompletionSource _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private int _settled;
-    private int _slotFreed;
+    private readonly TaskCompletionSource _completion = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private int _isCompleted;
+    private int _isNextEntryAllowed;
 
     /// <summary>Completes when all callers have their outcome.</summary>
-    public Task Settled => _done.Task;
+    public Task Completion => _completion.Task;
 
-    public ReadOnlySpan<Proposal> Callers => callers;
+    public ReadOnlySpan<Proposal> Proposals => proposals;
 
-    public void Set(int position, CommandResult result) => callers[position].Result = result;
+    public void Set(int position, CommandResult result) => proposals[position].Result = result;
 
-    public void Committed() => FreeSlot();
+    public void OnCommitted() => AllowNextEntry();
 
-    public void Applied() => Settle(GroupFailure.None, null);
+    public void OnApplied() => Complete(GroupFailure.None, null);
 
-    public void Lost(string reason) => Fail(GroupFailure.Unknown, $"The write may or may not be applied: {reason}.");
+    public void OnOutcomeUnknown(string reason) => Fail(GroupFailure.Unknown, $"The write may or may not be applied: {reason}.");
 
     /// <summary>Fails all callers that are still waiting. Does nothing if the entry's outcome was reported before.</summary>
-    public void Fail(GroupFailure failure, string reason) => Settle(failure, reason);
+    public void Fail(GroupFailure failure, string reason) => Complete(failure, reason);
 
     /// <summary>
     /// Completes the proposals, on the first call only. Later calls must not touch them, because completed proposals are pooled and may
     /// already belong to other writes.
     /// </summary>
-    private void Settle(GroupFailure failure, string? reason)
+    private void Complete(GroupFailure failure, string? reason)
     {
-        if (Interlocked.Exchange(ref _settled, 1) == 0)
+        if (Interlocked.Exchange(ref _isCompleted, 1) == 0)
         {
-            owner.Settle(callers, failure, reason);
-            _done.SetResult();
+            batcher.Complete(proposals, failure, reason);
+            _completion.SetResult();
         }
 
-        FreeSlot();
+        AllowNextEntry();
     }
 
     /// <summary>Lets the batcher build the next entry. Only the first call has an effect.</summary>
-    public void FreeSlot()
+    public void AllowNextEntry()
     {
-        if (Interlocked.Exchange(ref _slotFreed, 1) == 0)
-            owner.FreeSlot();
+        if (Interlocked.Exchange(ref _isNextEntryAllowed, 1) == 0)
+            batcher.AllowNextEntry();
     }
 }

@@ -6,31 +6,31 @@ namespace Regatta.Tables.Proposals;
 /// Lets concurrent linearizable reads share one leadership check (ReadIndex). A check is valid only for reads that arrived before it began,
 /// so reads that arrive during a check wait for the next one. Thread-safe.
 /// </summary>
-/// <param name="confirm">
+/// <param name="confirmLeadership">
 /// Runs one check: confirms the leadership, then waits until this node has applied everything that was committed before the check began.
 /// </param>
-internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
+internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
 {
     private readonly Lock _gate = new();
-    private bool _isRunning;
-    private Waiters? _next;
+    private bool _isCheckRunning;
+    private ReadWaiters? _nextCheckWaiters;
 
     public async ValueTask<BarrierOutcome> WaitAsync(CancellationToken cancellationToken)
     {
-        Task<BarrierOutcome> mine;
-        bool start;
+        Task<BarrierOutcome> outcome;
+        bool shouldStart;
         lock (_gate)
         {
-            mine = (_next ??= new Waiters()).Join();
-            start = !_isRunning;
-            _isRunning = true;
+            outcome = (_nextCheckWaiters ??= new ReadWaiters()).Join();
+            shouldStart = !_isCheckRunning;
+            _isCheckRunning = true;
         }
 
-        if (start)
+        if (shouldStart)
             _ = RunAsync();
         try
         {
-            return await mine.WaitAsync(cancellationToken).ConfigureAwait(false);
+            return await outcome.WaitAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException)
         {
@@ -46,31 +46,31 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
     {
         while (true)
         {
-            Waiters waiting;
+            ReadWaiters waiters;
             lock (_gate)
             {
-                if (_next is null)
+                if (_nextCheckWaiters is null)
                 {
-                    _isRunning = false;
+                    _isCheckRunning = false;
                     return;
                 }
 
-                waiting = _next;
-                _next = null;
+                waiters = _nextCheckWaiters;
+                _nextCheckWaiters = null;
             }
 
             RaftMetrics.ReadBarriers.Add(1);
             BarrierOutcome outcome;
             try
             {
-                outcome = await confirm().ConfigureAwait(false);
+                outcome = await confirmLeadership().ConfigureAwait(false);
             }
             catch (Exception e)
             {
                 outcome = new BarrierOutcome(GroupFailure.NoLeader, $"Leadership could not be confirmed: {e.Message}");
             }
 
-            waiting.Complete(outcome);
+            waiters.Complete(outcome);
         }
     }
 
@@ -78,25 +78,25 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
     /// The reads that share one leadership check. They resume in batches, because one thread-pool work item per read would cost more than
     /// the read.
     /// </summary>
-    private sealed class Waiters
+    private sealed class ReadWaiters
     {
-        private const int OnOneThread = 8;
+        private const int ReadsPerWakeup = 8;
 
-        private readonly List<TaskCompletionSource<BarrierOutcome>> _parts = [];
-        private int _count;
+        private readonly List<TaskCompletionSource<BarrierOutcome>> _wakeupBatches = [];
+        private int _readCount;
 
         /// <summary>Adds a read to this leadership check. The caller must hold the barrier's lock.</summary>
         public Task<BarrierOutcome> Join()
         {
-            if (_count++ % OnOneThread == 0)
-                _parts.Add(new TaskCompletionSource<BarrierOutcome>());
-            return _parts[^1].Task;
+            if (_readCount++ % ReadsPerWakeup == 0)
+                _wakeupBatches.Add(new TaskCompletionSource<BarrierOutcome>());
+            return _wakeupBatches[^1].Task;
         }
 
         /// <summary>Resumes the waiting reads on the thread pool, so that the calling thread can start the next leadership check.</summary>
         public void Complete(BarrierOutcome outcome)
         {
-            foreach (TaskCompletionSource<BarrierOutcome> part in _parts)
+            foreach (TaskCompletionSource<BarrierOutcome> part in _wakeupBatches)
                 ThreadPool.UnsafeQueueUserWorkItem(static work => work.part.SetResult(work.outcome), (part, outcome), preferLocal: false);
         }
     }

@@ -10,10 +10,10 @@ public interface IGroupRepairs
     event Action? DamageFound;
 
     /// <summary>The groups whose files are known to be damaged, open or not, in the order of their ids.</summary>
-    IReadOnlyList<GroupSpec> Damaged { get; }
+    IReadOnlyList<GroupSpec> DamagedGroups { get; }
 
     /// <summary>Returns what is damaged in a group's files, with their path, or null if no damage is known.</summary>
-    string? DamageOf(long groupId);
+    string? GetDamage(long groupId);
 
     /// <summary>
     /// Makes one attempt to replace a damaged table. Its term, vote and unapplied entries stay. An open table serves reads meanwhile, and
@@ -25,14 +25,15 @@ public interface IGroupRepairs
 
     /// <summary>Checks the node's files at a limited rate if that is due, or resumes that check. Calls must not overlap.</summary>
     /// <returns>The time until the next call.</returns>
-    /// <remarks>Throws only if the check cannot run. A damaged table shows in <see cref="Damaged"/>.</remarks>
+    /// <remarks>Throws only if the check cannot run. A damaged table shows in <see cref="DamagedGroups"/>.</remarks>
     Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken);
 }
 
 /// <summary>The site that a follower site repairs a table from.</summary>
-/// <param name="Files">Given the epoch of the damaged copy, returns the calls that fetch a snapshot.</param>
-/// <param name="Confirm">
+/// <param name="Connect">Given the epoch of the damaged copy, returns the calls that fetch a snapshot.</param>
+/// <param name="VerifyHistory">
 /// Returns the lowest revision that a snapshot may have, or null if that site's history lacks the given state. Throws if this site may not
 /// replicate the table now.
 /// </param>
-public sealed record RepairUpstream(Func<SiteEpoch, RemoteSiteCall> Files, Func<AppliedState, CancellationToken, Task<long?>> Confirm);
+public sealed record RepairUpstream(
+    Func<SiteEpoch, RemoteSiteCall> Connect, Func<AppliedState, CancellationToken, Task<long?>> VerifyHistory);

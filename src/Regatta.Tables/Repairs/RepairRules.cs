@@ -6,9 +6,9 @@ namespace Regatta.Tables.Repairs;
 internal static class RepairRules
 {
     /// <summary>Whether a snapshot's history contains the given state. Null if its changelog is too short to tell.</summary>
-    public static bool? Contains(ITableReader snapshot, in AppliedState own)
+    public static bool? SnapshotContainsState(ITableReader snapshot, in AppliedState local)
     {
-        ChainRead theirs = snapshot.ReadChain(Math.Min(own.Revision, snapshot.Revision));
-        return snapshot.Epoch < own.Epoch ? false : theirs.Found ? theirs.Chain == own.Chain : null;
+        ChainHashLookup remote = snapshot.ReadChainHash(Math.Min(local.Revision, snapshot.Revision));
+        return snapshot.Epoch < local.Epoch ? false : remote.Found ? remote.Chain == local.Chain : null;
     }
 }

@@ -14,7 +14,7 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     private const double MaxBytesPerSecond = 16 << 20;
 
     // The scrub pauses this many times as long as it has worked, so it takes at most a twentieth of a processor or a slow disk.
-    private const int PauseFactor = 19;
+    private const int PauseToWorkRatio = 19;
 
     private static readonly TimeSpan Interval = TimeSpan.FromDays(7);
     private static readonly TimeSpan MaxPause = TimeSpan.FromMinutes(5);
@@ -28,7 +28,7 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         // A new node has only just written its files.
         if (_position is null && directory.IsNew)
             Save(ScrubPosition.Finished(context.Time.GetUtcNow()));
-        _position ??= ScrubPosition.Read(directory.ScrubPath);
+        _position ??= ScrubPosition.Read(directory.ScrubPositionPath);
         TimeSpan age = context.Time.GetUtcNow() - _position.FinishedAt;
         // A time in the future comes from a wrong clock, and must not put off the scrub.
         if (_position.Group == 0 && age >= TimeSpan.Zero && age < Interval)
@@ -37,8 +37,8 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         foreach (long groupId in ids)
             await ScrubAsync(groupId, groupId == _position.Group ? _position.File : 0, cancellationToken).ConfigureAwait(false);
         await Task.Run(() => ScrubLogAsync(cancellationToken), cancellationToken).ConfigureAwait(false);
-        if (directory.RepairSmallFiles(context.Time.GetUtcNow()) is { } repaired)
-            LogRepaired(directory.Root, repaired);
+        if (directory.RepairSmallFiles(context.Time.GetUtcNow()) is { } repairedFiles)
+            LogRepaired(directory.Root, repairedFiles);
         Save(ScrubPosition.Finished(context.Time.GetUtcNow()));
         LogFinished(ids.Length);
         return Interval;
@@ -48,10 +48,10 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     {
         try
         {
-            TableStore store = groups.RunningSlot(groupId).State!.Current;
+            TableStore store = groups.GetRunningSlot(groupId).State!.Current;
             foreach (long file in (await Task.Run(store.VerifyMetadata, cancellationToken).ConfigureAwait(false)).Where(n => n > afterFile))
             {
-                TimeSpan pause = await Task.Run(() => Check(store, groupId, file), cancellationToken).ConfigureAwait(false);
+                TimeSpan pause = await Task.Run(() => VerifyFile(store, groupId, file), cancellationToken).ConfigureAwait(false);
                 await Task.Delay(pause, context.Time, cancellationToken).ConfigureAwait(false);
             }
         }
@@ -66,12 +66,12 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     {
         try
         {
-            Array.ForEach(Directory.GetFiles(directory.LogPath, "*.sst"), FileSystem.DropCache);
-            long began = context.Time.GetTimestamp();
+            Array.ForEach(Directory.GetFiles(directory.LogPath, "*.sst"), FileSystem.DropFromPageCache);
+            long startedAt = context.Time.GetTimestamp();
             foreach (long bytes in context.Log.Verify())
             {
-                await Task.Delay(PauseAfter(bytes, began), context.Time, cancellationToken).ConfigureAwait(false);
-                began = context.Time.GetTimestamp();
+                await Task.Delay(ComputePause(bytes, startedAt), context.Time, cancellationToken).ConfigureAwait(false);
+                startedAt = context.Time.GetTimestamp();
             }
         }
         catch (InvalidDataException)
@@ -81,23 +81,23 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     }
 
     /// <returns>The pause before the next file.</returns>
-    private TimeSpan Check(TableStore store, long groupId, long file)
+    private TimeSpan VerifyFile(TableStore store, long groupId, long file)
     {
-        long began = context.Time.GetTimestamp();
+        long startedAt = context.Time.GetTimestamp();
         long bytes = store.VerifyFile(file, Path.Combine(directory.ScratchPath, "scrub"));
         Save(_position! with { Group = groupId, File = file });
-        return PauseAfter(bytes, began);
+        return ComputePause(bytes, startedAt);
     }
 
-    private TimeSpan PauseAfter(long bytes, long began)
+    private TimeSpan ComputePause(long bytes, long startedAt)
     {
-        double seconds = Math.Max(bytes / MaxBytesPerSecond, PauseFactor * context.Time.GetElapsedTime(began).TotalSeconds);
+        double seconds = Math.Max(bytes / MaxBytesPerSecond, PauseToWorkRatio * context.Time.GetElapsedTime(startedAt).TotalSeconds);
         return TimeSpan.FromSeconds(Math.Min(seconds, MaxPause.TotalSeconds));
     }
 
     private void Save(ScrubPosition position)
     {
-        position.Write(directory.ScrubPath);
+        position.Write(directory.ScrubPositionPath);
         _position = position;
     }
 

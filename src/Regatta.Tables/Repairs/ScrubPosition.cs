@@ -29,7 +29,6 @@ internal sealed record ScrubPosition(DateTimeOffset FinishedAt, long Group, long
     public void Write(string path) => DurableFile.Replace(path, JsonSerializer.SerializeToUtf8Bytes(this, ScrubJson.Default.ScrubPosition));
 }
 
-/// <summary>Encodes and decodes <see cref="ScrubPosition"/>.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
 [JsonSerializable(typeof(ScrubPosition))]
 internal sealed partial class ScrubJson : JsonSerializerContext;

@@ -10,18 +10,18 @@ namespace Regatta.Tables.Repairs;
 /// <param name="flushed">What the table's files hold.</param>
 internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState flushed)
 {
-    private const int ReadBytes = 64 << 10;
+    private const int MaxReadBytes = 64 << 10;
 
     /// <summary>Returns the index, term and revision that the table would reach if it could apply the entries.</summary>
-    public AppliedState Replay()
+    public AppliedState PredictStateAfterReplay()
     {
-        AppliedState state = log.ReadHardState(group) is { } hard && hard.SnapshotIndex > flushed.Index
-            ? flushed with { Index = hard.SnapshotIndex, Term = hard.SnapshotTerm }
+        AppliedState state = log.ReadHardState(group) is { } hardState && hardState.SnapshotIndex > flushed.Index
+            ? flushed with { Index = hardState.SnapshotIndex, Term = hardState.SnapshotTerm }
             : flushed;
         Scan((index, record) =>
         {
-            long revision = CommandsOf(record).RevisionAfter(state.Incarnation, state.Revision);
-            state = state with { Index = index, Term = LogRecord.Term(record), Revision = revision };
+            long revision = ReadCommands(record).GetMaxRevisionAfter(state.Incarnation, state.Revision);
+            state = state with { Index = index, Term = LogRecord.ReadTerm(record), Revision = revision };
             return true;
         });
         return state;
@@ -31,24 +31,24 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
     /// Whether a table has other changes than those that were replicated to the log, as far as its changelog shows. Their history hash
     /// cannot be computed without the damaged table, so this compares the keys and values.
     /// </summary>
-    public bool Contradicts(ITableReader table)
+    public bool HasConflict(ITableReader table)
     {
-        bool differs = false;
-        AppliedState last = Replay();
-        Scan((_, record) => !(differs = Contradicts(CommandsOf(record), last, table)));
-        return differs;
+        bool hasConflict = false;
+        AppliedState last = PredictStateAfterReplay();
+        Scan((_, record) => !(hasConflict = HasConflict(ReadCommands(record), last, table)));
+        return hasConflict;
     }
 
     /// <summary>Makes that comparison for one entry.</summary>
-    /// <param name="last">The result of <see cref="Replay"/>.</param>
-    public static bool Contradicts(EntryReader entry, in AppliedState last, ITableReader table)
+    /// <param name="last">The result of <see cref="PredictStateAfterReplay"/>.</param>
+    public static bool HasConflict(EntryReader entry, in AppliedState last, ITableReader table)
     {
-        bool differs = false;
-        while (!differs && entry.TryRead(out TableCommand? command))
+        bool hasConflict = false;
+        while (!hasConflict && entry.TryRead(out TableCommand? command))
         {
-            differs = command switch
+            hasConflict = command switch
             {
-                ReplicatedBatch batch => Contradicts(batch, table.OpenChanges(batch.Before + 1, ChangeParts.Effects)),
+                ReplicatedBatch batch => HasConflict(batch, table.OpenChanges(batch.BaseRevision + 1, ChangeParts.Effects)),
                 // This site accepted these while it led. Their effects are unknown, but only a history break can have given them up.
                 PutCommand or DeleteRangeCommand or TxnCommand or ReleaseCommand =>
                     table.Break != last.Break && table.Break.MaySkip(last.Revision),
@@ -56,19 +56,19 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
             };
         }
 
-        return differs;
+        return hasConflict;
     }
 
-    private static bool Contradicts(ReplicatedBatch batch, IChangeReader changes)
+    private static bool HasConflict(ReplicatedBatch batch, IChangeReader changes)
     {
         for (int next = 0; next < batch.Commands.Length;)
         {
-            ChangelogRead read = changes.Read(ReadBytes);
+            ChangelogRead read = changes.Read(MaxReadBytes);
             if (read is not ChangelogRead.Records { Items: var records })
                 return read is ChangelogRead.CaughtUp;
             foreach (StoredChange change in records.Take(batch.Commands.Length - next))
             {
-                if (!Effects(ChangeCodec.Read(change.Record).ToCommand()).SequenceEqual(Effects(batch.Commands[next++])))
+                if (!GetEffects(ChangeCodec.Read(change.Record).ToCommand()).SequenceEqual(GetEffects(batch.Commands[next++])))
                     return true;
             }
         }
@@ -77,23 +77,24 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
     }
 
     // The same change can be a command of its own or an operation of a transaction.
-    private static IEnumerable<(string Kind, UInt128, UInt128)> Effects(object change) => change switch
+    private static IEnumerable<(string Kind, UInt128, UInt128)> GetEffects(object change) => change switch
     {
         PutCommand put => [("put", Hash(put.Key), Hash(put.Value))],
         TxnOp.Put put => [("put", Hash(put.Key), Hash(put.Value))],
-        DeleteRangeCommand delete => Effects(delete.Range),
-        TxnOp.DeleteRange delete => Effects(delete.Keys),
+        DeleteRangeCommand delete => GetEffects(delete.Range),
+        TxnOp.DeleteRange delete => GetEffects(delete.Keys),
         // On the wire, a range from the empty key starts with a zero byte.
         KeyRange range => [("delete", Hash(range.Start.TrimEnd((byte)0)), Hash(range.End))],
-        TxnCommand txn => txn.Success.SelectMany(Effects),
-        ReleaseCommand release => release.Operations.SelectMany(Effects).Prepend(("release", (ulong)release.Revision, UInt128.Zero)),
-        BreakCommand jump => [("break", (ulong)jump.Revision, 0)],
+        TxnCommand txn => txn.Success.SelectMany(GetEffects),
+        ReleaseCommand release => release.Operations.SelectMany(GetEffects).Prepend(("release", (ulong)release.Revision, UInt128.Zero)),
+        BreakCommand historyBreak => [("break", (ulong)historyBreak.Revision, 0)],
         _ => [],
     };
 
     private static UInt128 Hash(ReadOnlyMemory<byte> bytes) => XxHash128.HashToUInt128(bytes.Span);
 
-    private static EntryReader CommandsOf(byte[] record) => new(LogRecord.IsConfiguration(record) ? default : LogRecord.Payload(record));
+    private static EntryReader ReadCommands(byte[] record) =>
+        new(LogRecord.IsConfiguration(record) ? default : LogRecord.GetPayload(record));
 
     private void Scan(Func<long, byte[], bool> visit) => log.Scan(group, flushed.Index + 1, long.MaxValue - 1, visit);
 }

@@ -21,42 +21,42 @@ namespace Regatta.Tables.Site;
 /// find a leader whose term is at least the highest of those terms. Finally, it fetches a snapshot of everything that this leader has
 /// applied, and records a vote for this leader. See docs/design/decisions/0007.
 /// </remarks>
-/// <param name="meet">Connects to the nodes that peers have reported as members of the site.</param>
+/// <param name="connectToNodes">Connects to the nodes that peers have reported as members of the site.</param>
 internal sealed partial class GroupRecovery(
-    NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartProgress progress,
-    Func<NodeList[], CancellationToken, Task> meet, TimeProvider time,
+    NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartupStatus progress,
+    Func<NodeList[], CancellationToken, Task> connectToNodes, TimeProvider time,
     ILoggerFactory loggers)
 {
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
     private readonly ILogger _logger = loggers.CreateLogger<GroupRecovery>();
 
     /// <summary>Whether this node joined the site with its current data directory, and so cannot have lost any votes or entries.</summary>
-    private volatile bool _hasJoined;
+    private volatile bool _hasOriginalDisk;
 
     /// <summary>
     /// Restores the group's table and Raft state on this node from the leader. Retries indefinitely while the other nodes are unavailable.
     /// </summary>
-    /// <param name="begins">
+    /// <param name="canStartEmpty">
     /// Returns whether this node is an initial member of a new group, in which case there is nothing to restore. See
-    /// <see cref="SiteMembership.Begins"/>.
+    /// <see cref="SiteMembership.CanStartEmpty"/>.
     /// </param>
-    public async Task RunAsync(GroupSpec spec, Func<bool> begins, CancellationToken cancellationToken)
+    public async Task RunAsync(GroupSpec spec, Func<bool> canStartEmpty, CancellationToken cancellationToken)
     {
         // Delete any table database that an interrupted recovery has left. The Raft log does not refer to it.
-        directory.States(spec.GroupId).Drop();
-        string? said = null;
+        directory.GetTableCopies(spec.GroupId).Drop();
+        string? loggedProblem = null;
         Backoff backoff = SnapshotFetch.NewBackoff();
-        progress.Say($"fetching table '{spec.Name}' to replace a lost disk");
-        while (!begins())
+        progress.Report($"fetching table '{spec.Name}' to replace a lost disk");
+        while (!canStartEmpty())
         {
             string problem;
-            TimeSpan delay = AskAgain;
+            TimeSpan delay = RetryDelay;
             try
             {
-                if (await TryAsync(spec, cancellationToken).ConfigureAwait(false) is not { } whyNot)
+                if (await TryRecoverAsync(spec, cancellationToken).ConfigureAwait(false) is not { } waitReason)
                     return;
-                problem = whyNot;
+                problem = waitReason;
             }
             catch (Exception e) when (e is (IOException and not SyncFailedException) or SnapshotUnavailableException or TimeoutException
                 or InvalidDataException
@@ -65,108 +65,109 @@ internal sealed partial class GroupRecovery(
                 (problem, delay) = (e.Message, backoff.Next());
             }
 
-            if (problem != said)
+            if (problem != loggedProblem)
                 LogWaits(spec.Name, spec.GroupId, problem);
-            said = problem;
-            progress.Say($"fetching table '{spec.Name}' to replace a lost disk; the last attempt failed: {problem}");
+            loggedProblem = problem;
+            progress.Report($"fetching table '{spec.Name}' to replace a lost disk; the last attempt failed: {problem}");
             await Task.Delay(delay, time, cancellationToken).ConfigureAwait(false);
         }
     }
 
-    /// <summary>Encodes this node's reply to another node's <see cref="TermAsync"/> request.</summary>
+    /// <summary>Encodes this node's reply to another node's <see cref="RequestTermAsync"/> request.</summary>
     /// <param name="term">The group's term on this node. Null if the node has not taken part in the group with its current disk.</param>
-    public static ReadOnlyMemory<byte> Answer(long? term) => PeerMessages.Numbers(term is null ? 0 : 1, term ?? 0);
+    public static ReadOnlyMemory<byte> EncodeTermReply(long? term) => PeerMessageCodec.EncodeNumbers(term is null ? 0 : 1, term ?? 0);
 
     /// <returns>Null if the group was recovered; otherwise a description of what the recovery is waiting for.</returns>
-    private async Task<string?> TryAsync(GroupSpec spec, CancellationToken cancellationToken)
+    private async Task<string?> TryRecoverAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
         // A newly added node that still has its original disk cannot have forgotten a vote or an entry. It need not wait for all peers to
         // answer.
-        _hasJoined = _hasJoined
-            || await HasJoinedAsync(spec.GroupId == SiteMembership.CatalogueGroup, cancellationToken).ConfigureAwait(false);
-        TermAnswer[] answers = await Task.WhenAll(members.Others.Select(peer => TermAsync(peer, spec.GroupId, cancellationToken)))
+        _hasOriginalDisk = _hasOriginalDisk
+            || await HasOriginalDiskAsync(spec.GroupId == SiteMembership.CatalogueGroupId, cancellationToken).ConfigureAwait(false);
+        TermReply[] replies = await Task.WhenAll(members.Peers.Select(peer => RequestTermAsync(peer, spec.GroupId, cancellationToken)))
             .ConfigureAwait(false);
-        if (!_hasJoined && Missing(answers) is { } missing)
-            return missing;
-        long least = answers.Max(static answer => answer.Term) ?? 0;
-        foreach (IPeer peer in members.Others)
+        if (!_hasOriginalDisk && FindReasonToWait(replies) is { } waitReason)
+            return waitReason;
+        long minTerm = replies.Max(static reply => reply.Term) ?? 0;
+        foreach (IPeer peer in members.Peers)
         {
-            if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } confirmed
-                || confirmed.Term < least)
+            if (await RequestReadIndexAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } firstRead
+                || firstRead.Term < minTerm)
                 continue;
             // Ask for the read index a second time. During the first request, the leader might have committed more entries by counting an
             // acknowledgement that this node sent before losing its disk. The snapshot must include those entries.
-            if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } leadership
-                || leadership.Term != confirmed.Term)
+            if (await RequestReadIndexAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } readIndex
+                || readIndex.Term != firstRead.Term)
                 continue;
-            SnapshotFetch fetch = new(SnapshotPaths.OfLeader(directory, spec.GroupId), spec.GroupId, spec.Incarnation,
+            SnapshotFetch fetch = new(SnapshotDownloadPaths.ForCatchUp(directory, spec.GroupId), spec.GroupId, spec.Incarnation,
                 new SnapshotFetchOptions(), time, loggers.CreateLogger<SnapshotFetch>());
-            FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(leadership.Index), cancellationToken)
+            FetchedSnapshot snapshot = await fetch.RunAsync(peer, new SnapshotOpenRequest(readIndex.Index), cancellationToken)
                 .ConfigureAwait(false);
             // Reject a snapshot from a term after the one that the leader confirmed. This node may have voted in that later term before it
             // lost its disk, and must not risk voting in it again.
-            if (fetched.Applied.Term > leadership.Term)
-                return $"node {peer.NodeId}, the leader in term {leadership.Term}, no longer leads the table";
-            GroupMembers? groupMembers = await MembersRequest.AskAsync(
-                peer, spec.GroupId, fetched.Applied.Index, members, cancellationToken).ConfigureAwait(false);
-            await SnapshotInstall.RunAsync(directory.States(spec.GroupId), log,
-                fetched with { LeaderTerm = leadership.Term, Members = groupMembers }, peer.NodeId).ConfigureAwait(false);
-            LogRecovered(spec.Name, spec.GroupId, fetched.Applied.Index, peer.NodeId, leadership.Term);
+            if (snapshot.Applied.Term > readIndex.Term)
+                return $"node {peer.NodeId}, the leader in term {readIndex.Term}, no longer leads the table";
+            GroupMembers? groupMembers = await MembersRequest.SendAsync(
+                peer, spec.GroupId, snapshot.Applied.Index, members, cancellationToken).ConfigureAwait(false);
+            await SnapshotInstall.RunAsync(directory.GetTableCopies(spec.GroupId), log,
+                snapshot with { LeaderTerm = readIndex.Term, Members = groupMembers }, peer.NodeId).ConfigureAwait(false);
+            LogRecovered(spec.Name, spec.GroupId, snapshot.Applied.Index, peer.NodeId, readIndex.Term);
             return null;
         }
 
-        return $"no node leads the table in term {least} or later";
+        return $"no node leads the table in term {minTerm} or later";
     }
 
     /// <summary>Asks the peers whether this node was added to the site with its current data directory.</summary>
-    /// <param name="mayMeet">
+    /// <param name="shouldConnect">
     /// Whether to also connect to the members that the peers report. Until this node has fetched the catalogue, it knows the members only
     /// from its configuration, which can be out of date.
     /// </param>
-    private async Task<bool> HasJoinedAsync(bool mayMeet, CancellationToken cancellationToken)
+    private async Task<bool> HasOriginalDiskAsync(bool shouldConnect, CancellationToken cancellationToken)
     {
-        NodeList[] lists = await NodeList.AskAsync(members.Others, options.BarrierTimeout, time, cancellationToken).ConfigureAwait(false);
-        if (mayMeet)
-            await meet(lists, cancellationToken).ConfigureAwait(false);
-        return lists.Any(list => list.Find(directory.Identity.NodeId)?.Store == directory.Identity.Store);
+        NodeList[] lists =
+            await NodeList.QueryPeersAsync(members.Peers, options.ReadBarrierTimeout, time, cancellationToken).ConfigureAwait(false);
+        if (shouldConnect)
+            await connectToNodes(lists, cancellationToken).ConfigureAwait(false);
+        return lists.Any(list => list.Find(directory.Identity.NodeId)?.StoreId == directory.Identity.StoreId);
     }
 
-    private static string? Missing(TermAnswer[] answers)
+    private static string? FindReasonToWait(TermReply[] replies)
     {
-        long[] silent = [.. answers.Where(static answer => !answer.HasCome).Select(static answer => answer.NodeId)];
-        if (silent.Length > 0)
-            return $"waiting for {(silent.Length == 1 ? "node" : "nodes")} {string.Join(", ", silent)}: all other nodes must answer, "
+        long[] silentIds = [.. replies.Where(static reply => !reply.HasReplied).Select(static reply => reply.NodeId)];
+        if (silentIds.Length > 0)
+            return $"waiting for {(silentIds.Length == 1 ? "node" : "nodes")} {string.Join(", ", silentIds)}: all other nodes must answer, "
                 + "because this node may have voted for any of them before it lost its disk";
-        int withDisk = answers.Count(static answer => answer.Term is not null);
-        int least = SiteBootstrap.Majority(answers.Length);
-        return withDisk < least ? $"only {withDisk} of the {answers.Length} other nodes have their data; "
-            + $"at least {least} are needed" : null;
+        int intactCount = replies.Count(static reply => reply.Term is not null);
+        int requiredCount = SiteBootstrap.Majority(replies.Length);
+        return intactCount < requiredCount ? $"only {intactCount} of the {replies.Length} other nodes have their data; "
+            + $"at least {requiredCount} are needed" : null;
     }
 
-    private async Task<TermAnswer> TermAsync(IPeer peer, long group, CancellationToken cancellationToken)
+    private async Task<TermReply> RequestTermAsync(IPeer peer, long group, CancellationToken cancellationToken)
     {
         ReadOnlyMemory<byte>? reply = await TryCallAsync(peer, group, PeerMethod.Site, cancellationToken).ConfigureAwait(false);
-        long? term = reply is { } came && PeerMessages.DecodePair(came) is (1, var known) ? TermBound.Checked(known) : null;
-        return new TermAnswer(peer.NodeId, reply is not null, term);
+        long? term = reply is { } body && PeerMessageCodec.DecodePair(body) is (1, var peerTerm) ? TermBound.Validate(peerTerm) : null;
+        return new TermReply(peer.NodeId, reply is not null, term);
     }
 
-    private async Task<(long Index, long Term)?> LeadershipAsync(IPeer peer, long group, CancellationToken cancellationToken)
+    private async Task<(long Index, long Term)?> RequestReadIndexAsync(IPeer peer, long group, CancellationToken cancellationToken)
     {
         if (await TryCallAsync(peer, group, PeerMethod.ReadIndex, cancellationToken).ConfigureAwait(false) is not { } reply)
             return null;
-        (GroupFailure failure, _, ReadOnlyMemory<byte> answer) = PeerMessages.DecodeOutcome(reply);
+        (GroupFailure failure, _, ReadOnlyMemory<byte> body) = PeerMessageCodec.DecodeOutcome(reply);
         if (failure != GroupFailure.None)
             return null;
-        (long index, long term) = PeerMessages.DecodePair(answer);
-        return (index, TermBound.Checked(term));
+        (long index, long term) = PeerMessageCodec.DecodePair(body);
+        return (index, TermBound.Validate(term));
     }
 
     private async Task<ReadOnlyMemory<byte>?> TryCallAsync(IPeer peer, long group, PeerMethod method, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(options.BarrierTimeout, time, cancellationToken);
+        using TimeLimit timeout = new(options.ReadBarrierTimeout, time, cancellationToken);
         try
         {
-            return await peer.CallAsync(group, method, default, limit.Token).ConfigureAwait(false);
+            return await peer.CallAsync(group, method, default, timeout.Token).ConfigureAwait(false);
         }
         catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException
             && !cancellationToken.IsCancellationRequested)
@@ -176,9 +177,9 @@ internal sealed partial class GroupRecovery(
     }
 
     /// <summary>Another node's reply, or the lack of one, when asked for its current Raft term of a group.</summary>
-    /// <param name="HasCome">Whether the node replied.</param>
+    /// <param name="HasReplied">Whether the node replied.</param>
     /// <param name="Term">Null if the node did not reply, or has lost its disk too.</param>
-    private readonly record struct TermAnswer(long NodeId, bool HasCome, long? Term);
+    private readonly record struct TermReply(long NodeId, bool HasReplied, long? Term);
 
     [LoggerMessage(
         LogLevel.Warning, "Table {Table} (group {Group}) could not be fetched to this node's empty disk: {Problem}. The node tries again")]

@@ -8,13 +8,13 @@ public interface ISiteMembership
     /// <summary>
     /// Returns the highest group id of any table, or null if some table is not running on this node. Set by the layer that manages tables.
     /// </summary>
-    Func<long?> LastGroup { get; set; }
+    Func<long?> GetLastGroupId { get; set; }
 
     /// <summary>Whether this node has been removed from the site, and so no longer receives changes.</summary>
     bool IsRemoved { get; }
 
     /// <summary>Completes when this node has been removed from the site and no group needs it any more. The node then stops.</summary>
-    Task Dismissed { get; }
+    Task Decommissioned { get; }
 
     /// <summary>This node's view of the site's members, ordered by id. Includes nodes that are leaving.</summary>
     ImmutableArray<MemberNode> Nodes { get; }

@@ -1,6 +1,5 @@
 namespace Regatta.Tables.Site;
 
-/// <summary>Whether a node is a full member of the site, is joining it, or is leaving it.</summary>
 public enum MemberState
 {
     /// <summary>The node is a voter in all Raft groups.</summary>
@@ -15,6 +14,6 @@ public enum MemberState
 
 /// <summary>The membership status of one node of the site, as the reporting node sees it.</summary>
 /// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
-/// <param name="Votes">Number of Raft groups in which the node is a voter.</param>
-/// <param name="Groups">Total number of Raft groups.</param>
-public sealed record MemberNode(long Id, string Address, MemberState State, int Votes, int Groups, bool IsConnected);
+/// <param name="VoterGroupCount">Number of Raft groups in which the node is a voter.</param>
+/// <param name="GroupCount">Total number of Raft groups.</param>
+public sealed record MemberNode(long Id, string Address, MemberState State, int VoterGroupCount, int GroupCount, bool IsConnected);

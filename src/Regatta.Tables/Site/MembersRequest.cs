@@ -16,21 +16,22 @@ internal static class MembersRequest
     private const byte Format = 2;
     private const int RequestBytes = 1 + sizeof(long);
 
-    public static bool Is(ReadOnlyMemory<byte> request) => request.Length == RequestBytes;
+    public static bool IsMembersRequest(ReadOnlyMemory<byte> request) => request.Length == RequestBytes;
 
-    /// <param name="least">The minimum commit index that the other node must have reached.</param>
+    /// <param name="minCommit">The minimum commit index that the other node must have reached.</param>
     /// <returns>The group's members, or null if they are still the site's original nodes.</returns>
     /// <exception cref="IOException">The other node cannot be reached, or does not know the group's members yet.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
-    public static async Task<GroupMembers?> AskAsync(IPeer peer, long group, long least, CancellationToken cancellationToken)
+    public static async Task<GroupMembers?> SendAsync(IPeer peer, long group, long minCommit, CancellationToken cancellationToken)
     {
-        ReadOnlyMemory<byte> answer = await peer.CallAsync(group, PeerMethod.Site, PeerMessages.Numbers(least), cancellationToken)
-            .ConfigureAwait(false);
-        if (answer.Span is not [Format, ..])
+        ReadOnlyMemory<byte> reply =
+            await peer.CallAsync(group, PeerMethod.Site, PeerMessageCodec.EncodeNumbers(minCommit), cancellationToken)
+                .ConfigureAwait(false);
+        if (reply.Span is not [Format, ..])
             throw new InvalidDataException($"Node {peer.NodeId} has sent a malformed list of the members of group {group}");
-        if (answer.Length == 1)
+        if (reply.Length == 1)
             return null;
-        GroupMembers members = GroupMembers.Decode(answer[1..]);
+        GroupMembers members = GroupMembers.Decode(reply[1..]);
         return members.Membership.IsEmpty
             ? throw new IOException($"Node {peer.NodeId} does not know the members of group {group} yet")
             : members;
@@ -40,10 +41,10 @@ internal static class MembersRequest
     /// Asks a peer for the members of a Raft group that this node is joining. If the peer answers that they are still the site's original
     /// nodes, returns null. That answer does not list the nodes, so it causes an <c>IOException</c> if this node does not know them.
     /// </summary>
-    public static async Task<GroupMembers?> AskAsync(
-        IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>
-        await AskAsync(peer, group, least, cancellationToken).ConfigureAwait(false)
-        ?? (site.Founding.IsEmpty
+    public static async Task<GroupMembers?> SendAsync(
+        IPeer peer, long group, long minCommit, SiteMembers site, CancellationToken cancellationToken) =>
+        await SendAsync(peer, group, minCommit, cancellationToken).ConfigureAwait(false)
+        ?? (site.InitialMembership.IsEmpty
             ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed")
             : null);
 
@@ -51,8 +52,8 @@ internal static class MembersRequest
     /// <param name="members">The group's members, or null if they are still the site's original nodes.</param>
     /// <param name="commit">This node's commit index. The members are current as of that index.</param>
     /// <exception cref="IOException">This node's commit index is below the requested index.</exception>
-    public static ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
-        PeerMessages.DecodeNumber(request) > commit
+    public static ReadOnlyMemory<byte> EncodeReply(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
+        PeerMessageCodec.DecodeNumber(request) > commit
             ? throw new IOException("this node lags too far behind to know the current members")
             : members is null ? new byte[] { Format } : (byte[])[Format, .. members.Encode()];
 }

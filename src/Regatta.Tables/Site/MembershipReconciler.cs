@@ -19,7 +19,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
 
     /// <summary>Moves connections and group memberships one step closer to the site's node list. Calls must not overlap.</summary>
     /// <returns>True if more changes are pending, so that another pass is needed.</returns>
-    public async Task<bool> PassAsync(CancellationToken cancellationToken)
+    public async Task<bool> ReconcileAsync(CancellationToken cancellationToken)
     {
         if (site.Catalogue is not { } catalogue)
             return false;
@@ -27,25 +27,27 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         // down.
         if (catalogue.LeaderNodeId == 0)
         {
-            NodeList[] lists = await NodeList.AskAsync(context.Members.Others, context.Options.VoteTimeout, context.Time, cancellationToken)
-                .ConfigureAwait(false);
-            await network.MeetAsync(lists, forgets: false, cancellationToken).ConfigureAwait(false);
+            NodeList[] lists =
+                await NodeList.QueryPeersAsync(context.Members.Peers, context.Options.VoteTimeout, context.Time, cancellationToken)
+                    .ConfigureAwait(false);
+            await network.MergeNodeListsAsync(lists, dropRemoved: false, cancellationToken).ConfigureAwait(false);
         }
-        else if (NodeList.Of(catalogue.Entries.NewestMembers) is { } newest)
+        else if (NodeList.Decode(catalogue.Log.LatestMembers) is { } newest)
         {
-            await ConnectAsync(newest, cancellationToken).ConfigureAwait(false);
+            await UpdateConnectionsAsync(newest, cancellationToken).ConfigureAwait(false);
         }
 
-        bool isSettled = catalogue.LeaderNodeId != 0
-            && await network.AnnounceAddressAsync(address => MoveAsync(catalogue, address, cancellationToken)).ConfigureAwait(false);
-        if (site.Committed is not { } list)
-            return !isSettled;
-        if (catalogue.Leads())
-            await AdmitAsync(list, cancellationToken).ConfigureAwait(false);
-        TableGroup[] due = [.. groups.Running.Where(group => group.Leads() && NextStep(group, list) is not null)];
-        foreach (TableGroup group in due)
-            await StepAsync(group, list, cancellationToken).ConfigureAwait(false);
-        return due.Length > 0 || !isSettled || list.Nodes.Any(static node => node.Store is null);
+        bool isAnnounced = catalogue.LeaderNodeId != 0
+            && await network.AnnounceAddressAsync(address => UpdateAddressAsync(catalogue, address, cancellationToken))
+                .ConfigureAwait(false);
+        if (site.CommittedNodes is not { } list)
+            return !isAnnounced;
+        if (catalogue.IsLeader())
+            await RecordNewNodeStoreIdsAsync(list, cancellationToken).ConfigureAwait(false);
+        TableGroup[] dueGroups = [.. groups.Running.Where(group => group.IsLeader() && PlanChange(group, list) is not null)];
+        foreach (TableGroup group in dueGroups)
+            await ReconcileGroupAsync(group, list, cancellationToken).ConfigureAwait(false);
+        return dueGroups.Length > 0 || !isAnnounced || list.Nodes.Any(static node => node.StoreId is null);
     }
 
     /// <summary>
@@ -53,12 +55,12 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     /// change.
     /// </summary>
     /// <returns>False if the update must be retried.</returns>
-    private async Task<bool> MoveAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)
+    private async Task<bool> UpdateAddressAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)
     {
         try
         {
             return (await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Succeeded
-                && (site.Committed?.Find(context.NodeId) is not { } self || self.Address == address
+                && (site.CommittedNodes?.Find(context.NodeId) is not { } self || self.Address == address
                     || await site.AddAsync(self.Id, address, cancellationToken).ConfigureAwait(false) is null);
         }
         catch (TimeoutException)
@@ -70,21 +72,22 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     /// <summary>
     /// Updates the connections to match the node list. A removed node stays connected while it is still a member of some group.
     /// </summary>
-    private async Task ConnectAsync(NodeList list, CancellationToken cancellationToken)
+    private async Task UpdateConnectionsAsync(NodeList list, CancellationToken cancellationToken)
     {
-        NodeSet used = NodeSet.Of((int)context.NodeId);
+        NodeSet nodesInUse = NodeSet.Of((int)context.NodeId);
         foreach (TableGroup group in groups.Running)
-            used = used.Union(site.MembershipOf(group.Entries.Members).All).Union(site.MembershipOf(group.Entries.NewestMembers).All);
-        IReadOnlyDictionary<long, string> now = network.Addresses;
-        ImmutableSortedDictionary<long, string> next = now.Where(node => used.Contains((int)node.Key)).ToImmutableSortedDictionary()
-            .SetItems(list.Nodes.Select(static node => KeyValuePair.Create((long)node.Id, node.Address)));
-        if (next.Count == now.Count && next.All(node => now.GetValueOrDefault(node.Key) == node.Value))
+            nodesInUse =
+                nodesInUse.Union(site.GetMembership(group.Log.CommittedMembers).All).Union(site.GetMembership(group.Log.LatestMembers).All);
+        IReadOnlyDictionary<long, string> current = network.Addresses;
+        ImmutableSortedDictionary<long, string> next = current.Where(node => nodesInUse.Contains((int)node.Key))
+            .ToImmutableSortedDictionary().SetItems(list.Nodes.Select(static node => KeyValuePair.Create((long)node.Id, node.Address)));
+        if (next.Count == current.Count && next.All(node => current.GetValueOrDefault(node.Key) == node.Value))
             return;
-        foreach (long left in now.Keys.Where(id => !next.ContainsKey(id)))
+        foreach (long removedId in current.Keys.Where(id => !next.ContainsKey(id)))
         {
             // Tell a node to stop only if its removal is committed.
-            if (site.Committed?.Former.Contains((int)left) ?? false)
-                await DismissAsync(left, cancellationToken).ConfigureAwait(false);
+            if (site.CommittedNodes?.RemovedIds.Contains((int)removedId) ?? false)
+                await NotifyRemovedAsync(removedId, cancellationToken).ConfigureAwait(false);
         }
 
         LogNodes(string.Join(", ", next.Select(static node => $"{node.Key} ({node.Value})")));
@@ -92,14 +95,14 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     }
 
     /// <summary>Tells a removed node to stop. Otherwise its clients would wait for changes that it no longer receives.</summary>
-    private async Task DismissAsync(long id, CancellationToken cancellationToken)
+    private async Task NotifyRemovedAsync(long id, CancellationToken cancellationToken)
     {
-        if (context.Members.Peer(id) is not { IsConnected: true } peer)
+        if (context.Members.GetPeer(id) is not { IsConnected: true } peer)
             return;
-        using TimeLimit limit = new(context.Options.VoteTimeout, context.Time, cancellationToken);
+        using TimeLimit timeout = new(context.Options.VoteTimeout, context.Time, cancellationToken);
         try
         {
-            await peer.CallAsync(0, PeerMethod.Removed, default, limit.Token).ConfigureAwait(false);
+            await peer.CallAsync(0, PeerMethod.Removed, default, timeout.Token).ConfigureAwait(false);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
         {
@@ -111,99 +114,101 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     /// Asks each newly added node for the id of its data directory, and stores the id in the node list. A node can join Raft groups only
     /// after its id is stored.
     /// </summary>
-    private async Task AdmitAsync(NodeList list, CancellationToken cancellationToken)
+    private async Task RecordNewNodeStoreIdsAsync(NodeList list, CancellationToken cancellationToken)
     {
-        foreach (ListedNode node in list.Nodes.Where(static node => node.Store is null))
+        foreach (ListedNode node in list.Nodes.Where(static node => node.StoreId is null))
         {
-            if (await network.StoreOfAsync(node.Id, cancellationToken).ConfigureAwait(false) is not { } store)
+            if (await network.QueryStoreIdAsync(node.Id, cancellationToken).ConfigureAwait(false) is not { } storeId)
                 continue;
-            await site.Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await site.ChangeLock.WaitAsync(cancellationToken).ConfigureAwait(false);
             try
             {
-                if (site.Catalogue is { } catalogue && NodeList.Of(catalogue.Entries.NewestMembers) is { } newest
-                    && newest.Find(node.Id) is { Store: null } awaited)
-                    await site.WriteAsync(catalogue, newest with { Nodes = newest.Nodes.Replace(awaited, awaited with { Store = store }) },
+                if (site.Catalogue is { } catalogue && NodeList.Decode(catalogue.Log.LatestMembers) is { } newest
+                    && newest.Find(node.Id) is { StoreId: null } newNode)
+                    await site.CommitNodesAsync(
+                        catalogue, newest with { Nodes = newest.Nodes.Replace(newNode, newNode with { StoreId = storeId }) },
                         cancellationToken).ConfigureAwait(false);
             }
             finally
             {
-                site.Turn.Release();
+                site.ChangeLock.Release();
             }
         }
     }
 
     /// <summary>Makes a group's next membership change, if one is needed and this node is the group's leader.</summary>
-    private async Task StepAsync(TableGroup group, NodeList list, CancellationToken cancellationToken)
+    private async Task ReconcileGroupAsync(TableGroup group, NodeList list, CancellationToken cancellationToken)
     {
-        if (!group.Leads() || NextStep(group, list) is not (var now, var next))
+        if (!group.IsLeader() || PlanChange(group, list) is not (var current, var next))
             return;
         if (list.Find(context.NodeId) is null)
         {
             // This node is being removed. Transfer the leadership, and let the next leader remove it from the group.
             await group.TransferLeadershipAsync(
-                [.. context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))],
+                [.. context.Disks.LeaderTransferCandidates.Where(id => list.Find(id) is not null && current.Voters.Contains((int)id))],
                 cancellationToken).ConfigureAwait(false);
             return;
         }
 
-        if (group.GroupId == SiteMembership.CatalogueGroup && next.Voters != now.Voters)
+        if (group.GroupId == SiteMembership.CatalogueGroupId && next.Voters != current.Voters)
         {
             // Change the catalogue's voters last, because new tables inherit them. Wait until every other group has the new voters in its
             // log.
-            if (site.LastGroup() is not { } last || groups.Running.Any(other => other != group
-                && !(SiteMembership.IsInLog(other.Entries.Members) && site.MembershipOf(other.Entries.Members).Voters == next.Voters)))
+            if (site.GetLastGroupId() is not { } lastGroupId || groups.Running.Any(other => other != group
+                && !(SiteMembership.IsInLog(other.Log.CommittedMembers)
+                    && site.GetMembership(other.Log.CommittedMembers).Voters == next.Voters)))
                 return;
-            list = list with { LastGroup = last };
+            list = list with { LastGroupId = lastGroupId };
         }
 
-        if (next.Voters != now.Voters && !IsMajorityConnected(next.Voters))
+        if (next.Voters != current.Voters && !IsMajorityConnected(next.Voters))
             return;
-        if (await ProposeAsync(group, next, list.LastGroup, cancellationToken).ConfigureAwait(false) is null)
+        if (await ProposeAsync(group, next, list.LastGroupId, cancellationToken).ConfigureAwait(false) is null)
             LogMembers(group.Spec.Name, group.GroupId, next);
     }
 
     /// <summary>Proposes a new membership for the group.</summary>
     /// <returns>Null on success, otherwise the reason for the failure. See <see cref="IConsensus.ChangeMembersAsync"/>.</returns>
-    private async Task<string?> ProposeAsync(TableGroup group, Membership next, long lastGroup, CancellationToken cancellationToken)
+    private async Task<string?> ProposeAsync(TableGroup group, Membership next, long lastGroupId, CancellationToken cancellationToken)
     {
-        if (group.GroupId != SiteMembership.CatalogueGroup)
+        if (group.GroupId != SiteMembership.CatalogueGroupId)
             return await group.Consensus.ChangeMembersAsync(new GroupMembers(next, default), cancellationToken).ConfigureAwait(false);
-        await site.Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await site.ChangeLock.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             // Read the node list again, because an operator may have changed it in the meantime.
-            NodeList? newest = NodeList.Of(group.Entries.NewestMembers);
-            return newest is null ? SiteMembership.LeaderChanged.Reason
+            NodeList? newest = NodeList.Decode(group.Log.LatestMembers);
+            return newest is null ? SiteMembership.LeaderChangedRefusal.Reason
                 : await group.Consensus.ChangeMembersAsync(
-                    new GroupMembers(next, (newest with { LastGroup = lastGroup }).Encode()), cancellationToken).ConfigureAwait(false);
+                    new GroupMembers(next, (newest with { LastGroupId = lastGroupId }).Encode()), cancellationToken).ConfigureAwait(false);
         }
         finally
         {
-            site.Turn.Release();
+            site.ChangeLock.Release();
         }
     }
 
     /// <summary>Returns the group's next membership change, or null if its members already match the site's node list.</summary>
-    private (Membership Now, Membership Next)? NextStep(TableGroup group, NodeList list)
+    private (Membership Current, Membership Next)? PlanChange(TableGroup group, NodeList list)
     {
-        GroupMembers? known = group.Entries.NewestMembers;
-        Membership now = site.MembershipOf(known);
+        GroupMembers? members = group.Log.LatestMembers;
+        Membership current = site.GetMembership(members);
         // If the log does not record the membership yet, write it there unchanged first. Until then, nodes can disagree about the members.
-        Membership next = SiteMembership.IsInLog(known) ? Next(now, list) : now;
-        return next == now && SiteMembership.IsInLog(known) ? null : (now, next);
+        Membership next = SiteMembership.IsInLog(members) ? GetNextMembership(current, list) : current;
+        return next == current && SiteMembership.IsInLog(members) ? null : (current, next);
     }
 
-    private static Membership Next(Membership now, NodeList list)
+    private static Membership GetNextMembership(Membership current, NodeList list)
     {
-        NodeSet joining = list.Joined.Except(now.All);
+        NodeSet joining = list.JoinedIds.Except(current.All);
         if (joining.Count > 0)
-            return now with { Learners = now.Learners.Union(joining) };
-        foreach (int learner in now.Learners.Intersect(list.Joined))
-            return new Membership(now.Voters.With(learner), now.Learners.Without(learner));
-        NodeSet leaving = now.All.Except(list.Ids);
-        foreach (int voter in now.Voters.Intersect(leaving))
-            return new Membership(now.Voters.Without(voter), now.Learners.Except(leaving));
-        return now with { Learners = now.Learners.Except(leaving) };
+            return current with { Learners = current.Learners.Union(joining) };
+        foreach (int learner in current.Learners.Intersect(list.JoinedIds))
+            return new Membership(current.Voters.With(learner), current.Learners.Without(learner));
+        NodeSet leaving = current.All.Except(list.Ids);
+        foreach (int voter in current.Voters.Intersect(leaving))
+            return new Membership(current.Voters.Without(voter), current.Learners.Except(leaving));
+        return current with { Learners = current.Learners.Except(leaving) };
     }
 
     private bool IsMajorityConnected(NodeSet voters)

@@ -11,45 +11,45 @@ namespace Regatta.Tables.Site;
 /// The desired membership of the site. Every Raft group changes its own members to match this list. The list is created when an operator
 /// first changes the site's nodes, and is stored in the catalogue's Raft configuration entries.
 /// </summary>
-/// <param name="Former">Ids of removed nodes. They are never reused, because a removed node may come back with its old disk.</param>
-/// <param name="LastGroup">
+/// <param name="RemovedIds">Ids of removed nodes. They are never reused, because a removed node may come back with its old disk.</param>
+/// <param name="LastGroupId">
 /// The highest group id at the time when the catalogue's voters last changed. Newer groups start with the catalogue's members. Groups up to
 /// this id record their members in their own logs; a node that lacks the log learns the members from the leader.
 /// </param>
-internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former, long LastGroup)
+internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet RemovedIds, long LastGroupId)
 {
     private const byte Format = 1;
 
     public NodeSet Ids => NodeSet.Of(Nodes.Select(static node => node.Id));
 
     /// <summary>The nodes that have connected at least once, and so can be members of Raft groups.</summary>
-    public NodeSet Joined => NodeSet.Of(Nodes.Where(static node => node.Store is not null).Select(static node => node.Id));
+    public NodeSet JoinedIds => NodeSet.Of(Nodes.Where(static node => node.StoreId is not null).Select(static node => node.Id));
 
     public ListedNode? Find(long id) => Nodes.FirstOrDefault(node => node.Id == id);
 
     /// <summary>Decodes the node list that is attached to a Raft configuration. Null if none is attached.</summary>
     /// <exception cref="InvalidDataException">The encoded list is damaged.</exception>
-    public static NodeList? Of(GroupMembers? members)
+    public static NodeList? Decode(GroupMembers? members)
     {
-        if (members is null || members.Note.IsEmpty)
+        if (members is null || members.Metadata.IsEmpty)
             return null;
-        using BinaryReader reader = new(new MemoryStream(members.Note.ToArray()), Encoding.UTF8);
+        using BinaryReader reader = new(new MemoryStream(members.Metadata.ToArray()), Encoding.UTF8);
         try
         {
             if (reader.ReadByte() != Format)
                 throw new InvalidDataException("The list of the site's nodes has an unknown format.");
-            NodeSet former = new(reader.ReadUInt64());
-            long lastGroup = reader.ReadInt64();
+            NodeSet removedIds = new(reader.ReadUInt64());
+            long lastGroupId = reader.ReadInt64();
             ListedNode[] nodes = new ListedNode[reader.ReadByte()];
             for (int i = 0; i < nodes.Length; i++)
             {
                 int id = reader.ReadByte();
-                bool isKnown = reader.ReadBoolean();
-                Guid store = new(reader.ReadBytes(16));
-                nodes[i] = new ListedNode(id, reader.ReadString(), isKnown ? store : null);
+                bool hasStoreId = reader.ReadBoolean();
+                Guid storeId = new(reader.ReadBytes(16));
+                nodes[i] = new ListedNode(id, reader.ReadString(), hasStoreId ? storeId : null);
             }
 
-            return new NodeList([.. nodes], former, lastGroup);
+            return new NodeList([.. nodes], removedIds, lastGroupId);
         }
         catch (Exception e) when (e is EndOfStreamException or ArgumentException)
         {
@@ -58,15 +58,16 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
     }
 
     /// <summary>Asks all connected peers for their node lists, and returns the lists that arrive in time.</summary>
-    public static async Task<NodeList[]> AskAsync(
-        IEnumerable<IPeer> peers, TimeSpan patience, TimeProvider time, CancellationToken cancellationToken)
+    public static async Task<NodeList[]> QueryPeersAsync(
+        IEnumerable<IPeer> peers, TimeSpan timeout, TimeProvider time, CancellationToken cancellationToken)
     {
         NodeList?[] lists = await Task.WhenAll(peers.Where(static peer => peer.IsConnected).Select(async peer =>
         {
-            using TimeLimit limit = new(patience, time, cancellationToken);
+            using TimeLimit deadline = new(timeout, time, cancellationToken);
             try
             {
-                return Of(await MembersRequest.AskAsync(peer, SiteMembership.CatalogueGroup, 0, limit.Token).ConfigureAwait(false));
+                return Decode(
+                    await MembersRequest.SendAsync(peer, SiteMembership.CatalogueGroupId, 0, deadline.Token).ConfigureAwait(false));
             }
             catch (Exception e)
                 when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
@@ -87,14 +88,14 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
         MemoryStream bytes = new();
         using BinaryWriter writer = new(bytes, Encoding.UTF8);
         writer.Write(Format);
-        writer.Write(Former.Bits);
-        writer.Write(LastGroup);
+        writer.Write(RemovedIds.Bits);
+        writer.Write(LastGroupId);
         writer.Write((byte)Nodes.Length);
         foreach (ListedNode node in Nodes)
         {
             writer.Write((byte)node.Id);
-            writer.Write(node.Store is not null);
-            writer.Write((node.Store ?? Guid.Empty).ToByteArray());
+            writer.Write(node.StoreId is not null);
+            writer.Write((node.StoreId ?? Guid.Empty).ToByteArray());
             writer.Write(node.Address);
         }
 
@@ -104,8 +105,8 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
 
 /// <summary>One node in the site's list of nodes (<c>NodeList</c>).</summary>
 /// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
-/// <param name="Store">
+/// <param name="StoreId">
 /// The id of the data directory with which the node joined the site. While the node still has that directory, it cannot have lost votes or
 /// acknowledged entries. The value is <c>Guid.Empty</c> for a founding node, and null for a node that has not connected yet.
 /// </param>
-internal sealed record ListedNode(int Id, string Address, Guid? Store);
+internal sealed record ListedNode(int Id, string Address, Guid? StoreId);

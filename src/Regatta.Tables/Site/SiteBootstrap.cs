@@ -15,58 +15,58 @@ namespace Regatta.Tables.Site;
 /// The nodes that take part in creating the site are its founders, and the ids of their data directories are recorded. A node that joins
 /// with any other directory must fetch all tables. If there is no site yet and too few nodes answer, the node keeps waiting.
 /// </remarks>
-/// <param name="newHistory">
+/// <param name="getHistoryId">
 /// Returns a new site's history id, a random id that a leader site shares with its follower sites. The call can be slow. If null, this node
 /// can join a site but cannot create one.
 /// </param>
 internal sealed partial class SiteBootstrap(
-    NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? newHistory, StartProgress progress,
+    NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? getHistoryId, StartupStatus progress,
     TimeProvider time, ILogger<SiteBootstrap> logger)
 {
-    private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
-    private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan QuietTime = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan ResponseTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan WarningDelay = TimeSpan.FromSeconds(3);
 
-    private readonly Lock _joining = new();
+    private readonly Lock _joinLock = new();
 
     /// <summary>
     /// Joins or creates a site, and waits for the other nodes if necessary. Does nothing if this node already belongs to a site.
     /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
-        long began = time.GetTimestamp();
-        int others = members.Ids.Length - 1;
-        bool isSaid = false;
+        long startedAt = time.GetTimestamp();
+        int peerCount = members.Ids.Length - 1;
+        bool hasWarned = false;
         Guid? history = null;
         while (directory.Identity.State == NodeState.New)
         {
-            SiteInfo[] known = await AskAsync(cancellationToken).ConfigureAwait(false);
-            if (known.FirstOrDefault(other => other.History != Guid.Empty) is { } site)
+            SiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
+            if (replies.FirstOrDefault(reply => reply.HistoryId != Guid.Empty) is { } site)
                 Join(site);
-            else if (newHistory is not null && directory.Identity.NodeId == members.Ids[0] && known.Length >= Majority(others))
+            else if (getHistoryId is not null && directory.Identity.NodeId == members.Ids[0] && replies.Length >= Majority(peerCount))
             {
-                // Creating the site takes two passes of this loop. The first calls newHistory, which can be slow. The second asks the peers
-                // again, because their answers might have changed meanwhile.
-                if (history is { } made)
-                    await FoundAsync(made, known, cancellationToken).ConfigureAwait(false);
+                // Creating the site takes two passes of this loop. The first calls getHistoryId, which can be slow. The second asks the
+                // peers again, because their answers might have changed meanwhile.
+                if (history is { } historyId)
+                    await CreateSiteAsync(historyId, replies, cancellationToken).ConfigureAwait(false);
                 else
-                    history = await newHistory(cancellationToken).ConfigureAwait(false);
+                    history = await getHistoryId(cancellationToken).ConfigureAwait(false);
             }
             else
             {
-                progress.Say(newHistory is null
+                progress.Report(getHistoryId is null
                     ? $"waiting for the site's nodes to connect: run `regatta node add {directory.Identity.NodeId}=HOST:PORT` at that site"
                     : $"waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. "
-                        + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(others)} of {others} others "
-                        + $"answer it ({known.Length} of {others} answer this node)");
+                        + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(peerCount)} of {peerCount} others "
+                        + $"answer it ({replies.Length} of {peerCount} answer this node)");
                 // Delay the warning, because nodes that are started together need a moment to find each other.
-                if (!isSaid && newHistory is not null && time.GetElapsedTime(began) >= QuietTime)
+                if (!hasWarned && getHistoryId is not null && time.GetElapsedTime(startedAt) >= WarningDelay)
                 {
-                    LogWaits(members.Ids[0], known.Length, others);
-                    isSaid = true;
+                    LogWaits(members.Ids[0], replies.Length, peerCount);
+                    hasWarned = true;
                 }
 
-                await Task.Delay(AskAgain, time, cancellationToken).ConfigureAwait(false);
+                await Task.Delay(RetryDelay, time, cancellationToken).ConfigureAwait(false);
             }
         }
     }
@@ -78,90 +78,89 @@ internal sealed partial class SiteBootstrap(
     /// <returns>
     /// False if too many other nodes also have copied or empty data directories, so that the site must continue from the copies.
     /// </returns>
-    public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
+    public async Task<bool> PeersHaveAllDataAsync(CancellationToken cancellationToken)
     {
-        int others = members.Ids.Length - 1;
-        int needed = Majority(others);
+        int peerCount = members.Ids.Length - 1;
+        int quorum = Majority(peerCount);
         while (true)
         {
-            SiteInfo[] known = await AskAsync(cancellationToken).ConfigureAwait(false);
-            int whole = known.Count(other => other.HasAllData && other.History == directory.Identity.History);
-            if (whole >= needed)
+            SiteInfo[] replies = await QueryPeersAsync(cancellationToken).ConfigureAwait(false);
+            int intactCount = replies.Count(reply => reply.HasAllData && reply.HistoryId == directory.Identity.HistoryId);
+            if (intactCount >= quorum)
                 return true;
-            if (known.Length - whole > others - needed)
+            if (replies.Length - intactCount > peerCount - quorum)
                 return false;
-            progress.Say(directory.LogDamage is not null
-                ? $"its Raft log is damaged; waiting until {needed} of {others} other nodes confirm that they have all data "
-                    + $"({known.Length} of {others} answer)"
-                : $"its data directory is a copy and may lack acknowledged writes; waiting until {needed} of {others} other nodes confirm "
-                    + $"that they have them ({known.Length} of {others} answer). If nothing was written since the copy, "
+            progress.Report(directory.LogDamage is not null
+                ? $"its Raft log is damaged; waiting until {quorum} of {peerCount} other nodes confirm that they have all data "
+                    + $"({replies.Length} of {peerCount} answer)"
+                : $"its data directory is a copy and may lack acknowledged writes; waiting until {quorum} of {peerCount} other "
+                    + $"nodes confirm that they have them ({replies.Length} of {peerCount} answer). If nothing was written since the copy, "
                     + $"delete the file '{Path.Combine(directory.Root, "place")}' and start the node again");
-            await Task.Delay(AskAgain, time, cancellationToken).ConfigureAwait(false);
+            await Task.Delay(RetryDelay, time, cancellationToken).ConfigureAwait(false);
         }
     }
 
     /// <summary>Encodes a reply that tells a peer which site this node belongs to, and whether this node still has all its data.</summary>
-    public ReadOnlyMemory<byte> Answer()
+    public ReadOnlyMemory<byte> EncodeSiteInfo()
     {
         NodeIdentity identity = directory.Identity;
         bool hasAllData = identity.State == NodeState.Member && !directory.IsCopy && directory.LogDamage is null;
-        return new SiteInfo(identity.History, identity.Store, identity.AllFounders, hasAllData).Encode();
+        return new SiteInfo(identity.HistoryId, identity.StoreId, identity.AllFounders, hasAllData).Encode();
     }
 
-    /// <summary>Handles another node's announcement that it has created the site, by joining that site.</summary>
-    public ReadOnlyMemory<byte> OnFounded(ReadOnlyMemory<byte> message)
+    public ReadOnlyMemory<byte> OnSiteCreated(ReadOnlyMemory<byte> message)
     {
         Join(SiteInfo.Decode(message));
-        return Answer();
+        return EncodeSiteInfo();
     }
 
     internal static int Majority(int count) => (count / 2) + 1;
 
     private void Join(SiteInfo site)
     {
-        lock (_joining)
+        lock (_joinLock)
         {
             if (directory.Identity.State != NodeState.New)
                 return;
-            directory.Join(site.History, site.Founders);
+            directory.Join(site.HistoryId, site.Founders);
         }
 
         if (directory.Identity.State == NodeState.Member)
-            LogJoined(site.History);
+            LogJoined(site.HistoryId);
         else
-            LogRecovers(site.History);
+            LogRecovers(site.HistoryId);
     }
 
-    private async Task FoundAsync(Guid history, SiteInfo[] known, CancellationToken cancellationToken)
+    private async Task CreateSiteAsync(Guid history, SiteInfo[] replies, CancellationToken cancellationToken)
     {
-        ImmutableArray<Guid> founders = [directory.Identity.Store, .. known.Select(other => other.Store)];
-        SiteInfo site = new(history, directory.Identity.Store, founders, HasAllData: true);
+        ImmutableArray<Guid> founders = [directory.Identity.StoreId, .. replies.Select(reply => reply.StoreId)];
+        SiteInfo site = new(history, directory.Identity.StoreId, founders, HasAllData: true);
         // Save the new site's identity to disk before announcing it, so that this node remembers the site after a crash.
         Join(site);
-        LogFounded(site.History, founders.Length);
+        LogFounded(site.HistoryId, founders.Length);
         ReadOnlyMemory<byte> message = site.Encode();
         // Announce the new site to the other nodes. Failures are harmless, because a node without a site keeps asking its peers.
-        await Task.WhenAll(members.Others.Select(peer => TryCallAsync(peer, PeerMethod.Found, message, cancellationToken)))
+        await Task.WhenAll(members.Peers.Select(peer => TryCallAsync(peer, PeerMethod.Found, message, cancellationToken)))
             .ConfigureAwait(false);
     }
 
-    private async Task<SiteInfo[]> AskAsync(CancellationToken cancellationToken)
+    private async Task<SiteInfo[]> QueryPeersAsync(CancellationToken cancellationToken)
     {
-        SiteInfo?[] answers = await Task.WhenAll(members.Others.Select(peer => AskAsync(peer, cancellationToken))).ConfigureAwait(false);
-        return [.. answers.OfType<SiteInfo>()];
+        SiteInfo?[] replies =
+            await Task.WhenAll(members.Peers.Select(peer => QueryPeerAsync(peer, cancellationToken))).ConfigureAwait(false);
+        return [.. replies.OfType<SiteInfo>()];
     }
 
-    /// <summary>Asks a peer which site it belongs to. Returns null if the peer does not answer.</summary>
-    public Task<SiteInfo?> AskAsync(IPeer peer, CancellationToken cancellationToken) =>
+    public Task<SiteInfo?> QueryPeerAsync(IPeer peer, CancellationToken cancellationToken) =>
         TryCallAsync(peer, PeerMethod.Site, default, cancellationToken);
 
     private async Task<SiteInfo?> TryCallAsync(
         IPeer peer, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(AnswerTimeout, time, cancellationToken);
+        using TimeLimit timeout = new(ResponseTimeout, time, cancellationToken);
         try
         {
-            return SiteInfo.Decode(await peer.CallAsync(0, method, request, limit.Token).ConfigureAwait(false));
+            return SiteInfo.Decode(await peer.CallAsync(0, method, request, timeout.Token).ConfigureAwait(false));
         }
         catch (Exception e)
             when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)

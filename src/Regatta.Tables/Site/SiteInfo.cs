@@ -7,21 +7,21 @@ namespace Regatta.Tables.Site;
 /// whether to create a site, join one or recover.
 /// </summary>
 /// <remarks>Layout: <c>[format u8 = 2][has all data u8][history][store][founders]</c>; each id has 16 bytes.</remarks>
-/// <param name="History">The random id generated when the leader site was created; empty if the sender belongs to no site yet.</param>
-/// <param name="Store">The id of the sender's data directory.</param>
+/// <param name="HistoryId">The random id generated when the leader site was created; empty if the sender belongs to no site yet.</param>
+/// <param name="StoreId">The id of the sender's data directory.</param>
 /// <param name="Founders">The ids of the data directories of the nodes that created the site.</param>
 /// <param name="HasAllData">
 /// The sender still has all its votes and acknowledged Raft entries: its data directory was neither lost nor restored from a copy.
 /// </param>
-internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> Founders, bool HasAllData)
+internal sealed record SiteInfo(Guid HistoryId, Guid StoreId, ImmutableArray<Guid> Founders, bool HasAllData)
 {
     private const byte Format = 2;
     private const int IdBytes = 16;
-    private const int IdsAt = 2;
+    private const int IdsOffset = 2;
 
     public byte[] Encode() =>
     [
-        Format, HasAllData ? (byte)1 : (byte)0, .. History.ToByteArray(), .. Store.ToByteArray(),
+        Format, HasAllData ? (byte)1 : (byte)0, .. HistoryId.ToByteArray(), .. StoreId.ToByteArray(),
         .. Founders.SelectMany(founder => founder.ToByteArray()),
     ];
 
@@ -30,11 +30,11 @@ internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> F
     public static SiteInfo Decode(ReadOnlyMemory<byte> message)
     {
         ReadOnlySpan<byte> bytes = message.Span;
-        if (bytes.Length < IdsAt + (2 * IdBytes) || bytes[0] != Format || (bytes.Length - IdsAt) % IdBytes != 0)
+        if (bytes.Length < IdsOffset + (2 * IdBytes) || bytes[0] != Format || (bytes.Length - IdsOffset) % IdBytes != 0)
             throw new InvalidDataException("A message between nodes is malformed: invalid site description.");
-        Guid[] ids = new Guid[(bytes.Length - IdsAt) / IdBytes];
+        Guid[] ids = new Guid[(bytes.Length - IdsOffset) / IdBytes];
         for (int i = 0; i < ids.Length; i++)
-            ids[i] = new Guid(bytes.Slice(IdsAt + (i * IdBytes), IdBytes));
+            ids[i] = new Guid(bytes.Slice(IdsOffset + (i * IdBytes), IdBytes));
         return new SiteInfo(ids[0], ids[1], [.. ids[2..]], bytes[1] == 1);
     }
 }

@@ -17,55 +17,55 @@ namespace Regatta.Tables.Site;
 /// A node's networking within its site: owns the connections to the other nodes, runs the site's bootstrap, and dispatches incoming RPCs to
 /// the Raft groups, recovery and the snapshot source.
 /// </summary>
-internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
+internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
 {
     private readonly NodeDirectory _directory;
-    private readonly IReadOnlyDictionary<long, string> _configured;
-    private readonly StartProgress _progress;
+    private readonly IReadOnlyDictionary<long, string> _configuredAddresses;
+    private readonly StartupStatus _progress;
     private readonly ILoggerFactory _loggers;
     private readonly TimeProvider _time;
     private readonly PeerNetwork _peers;
     private readonly SiteBootstrap _bootstrap;
-    private ISiteGroups _groups = NoGroups.Instance;
+    private IGroupRequestTarget _groups = NoGroups.Instance;
     private RaftLogStore? _log;
-    private SnapshotSource? _source;
+    private SnapshotSource? _snapshotSource;
     private GroupRecovery? _recovery;
-    private Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>>? _answer;
+    private Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>>? _nodeRequestHandler;
 
-    public SiteNetwork(NodeDirectory directory, SiteOptions options, ConsensusEngine engine, StartProgress progress, ILoggerFactory loggers,
+    public SiteNetwork(NodeDirectory directory, SiteOptions options, ConsensusEngine engine, StartupStatus progress, ILoggerFactory loggers,
         TimeProvider time)
     {
         _directory = directory;
-        _configured = options.Members;
+        _configuredAddresses = options.Members;
         _progress = progress;
         _loggers = loggers;
         _time = time;
-        if (directory.Identity is { State: NodeState.New } && options.NewHistory is null)
+        if (directory.Identity is { State: NodeState.New } && options.GetHistoryId is null)
             directory.SetNodes(options.Members.ToImmutableSortedDictionary());
         if (directory.Identity.Nodes.IsEmpty)
-            directory.SetFirstNodes([.. options.Members.Keys.Order()]);
+            directory.SetInitialNodeIds([.. options.Members.Keys.Order()]);
         NodeIdentity identity = directory.Identity;
-        ImmutableSortedDictionary<long, string> nodes = NodesOf(identity, options);
+        ImmutableSortedDictionary<long, string> nodes = GetStartupAddresses(identity, options);
         _peers = new PeerNetwork(
             new PeerNetworkOptions
             {
                 NodeId = identity.NodeId,
                 Members = nodes,
-                Configured = options.Members,
+                ConfiguredAddresses = options.Members,
                 ListenAddress = options.ListenAddress,
                 SiteName = options.Name,
-                Engine = engine.Name,
+                RaftEngineName = engine.Name,
                 Certificates = options.Certificates,
-                Key = () => SiteKey.Of(directory.Identity.History, directory.Identity.AllFounders),
+                GetKey = () => SiteKey.Derive(directory.Identity.HistoryId, directory.Identity.AllFounders),
             },
             this,
             loggers,
             time);
         Members = new SiteMembers(identity.NodeId, nodes.Keys, id => _peers[id])
         {
-            Founding = new Membership(NodeSet.Of(identity.FirstNodes.Select(static id => (int)id))),
+            InitialMembership = new Membership(NodeSet.Of(identity.InitialNodeIds.Select(static id => (int)id))),
         };
-        _bootstrap = new SiteBootstrap(directory, Members, options.NewHistory, progress, time, loggers.CreateLogger<SiteBootstrap>());
+        _bootstrap = new SiteBootstrap(directory, Members, options.GetHistoryId, progress, time, loggers.CreateLogger<SiteBootstrap>());
     }
 
     public SiteMembers Members { get; }
@@ -74,14 +74,14 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     /// Returns the node addresses to use at startup: those stored in the data directory, plus the configured ones. Including the configured
     /// ones lets an operator reconnect a node whose peers were all replaced while it was down.
     /// </summary>
-    public static ImmutableSortedDictionary<long, string> NodesOf(NodeIdentity identity, SiteOptions options) =>
+    public static ImmutableSortedDictionary<long, string> GetStartupAddresses(NodeIdentity identity, SiteOptions options) =>
         options.Members.ToImmutableSortedDictionary().SetItems(identity.Nodes);
 
     public ImmutableArray<long> Nodes => Members.Ids;
 
-    public ImmutableArray<string> Unreachable => _peers.Unreachable;
+    public ImmutableArray<string> UnreachableNodeDescriptions => _peers.UnreachableNodeDescriptions;
 
-    public ImmutableArray<string> Clones => _peers.Clones;
+    public ImmutableArray<string> ClonedNodeWarnings => _peers.ClonedNodeWarnings;
 
     /// <summary>HOST:PORT of every node, this one included.</summary>
     public IReadOnlyDictionary<long, string> Addresses => _peers.Members;
@@ -92,15 +92,16 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     /// <summary>Connects to the other nodes, and waits until this node has joined or created a site.</summary>
     /// <param name="source">Serves this node's snapshots. The caller keeps ownership of it.</param>
     public async Task StartAsync(
-        ISiteGroups groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
+        IGroupRequestTarget groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
     {
         _log = log;
         _recovery = new GroupRecovery(
-            _directory, log, Members, groupOptions, _progress, (lists, token) => MeetAsync(lists, forgets: true, token), _time, _loggers);
-        _source = source;
+            _directory, log, Members, groupOptions, _progress, (lists, token) => MergeNodeListsAsync(lists, dropRemoved: true, token),
+            _time, _loggers);
+        _snapshotSource = source;
         Volatile.Write(ref _groups, groups);
-        _progress.Needs(this);
-        if (!Members.IsAlone)
+        _progress.IncludeUnreachablePeers(this);
+        if (!Members.IsSingleNode)
             await ListenAsync(cancellationToken).ConfigureAwait(false);
         await _bootstrap.RunAsync(cancellationToken).ConfigureAwait(false);
     }
@@ -117,7 +118,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         _directory.SetNodes(addresses);
         await _peers.SetMembersAsync(addresses).ConfigureAwait(false);
         Members.Set(addresses.Keys);
-        if (!Members.IsAlone)
+        if (!Members.IsSingleNode)
             await ListenAsync(cancellationToken).ConfigureAwait(false);
     }
 
@@ -130,59 +131,61 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public async Task<bool> AnnounceAddressAsync(Func<string, Task<bool>> announce)
     {
         NodeIdentity identity = _directory.Identity;
-        if (Members.IsAlone || !_configured.TryGetValue(identity.NodeId, out string? own) || own == identity.ConfiguredAddress)
+        if (Members.IsSingleNode || !_configuredAddresses.TryGetValue(identity.NodeId, out string? address)
+            || address == identity.ConfiguredAddress)
             return true;
         // If the configuration lists only this node, do not announce its address: it might be just a local listen address.
-        if (identity.ConfiguredAddress.Length > 0 && _configured.Count > 1 && !await announce(own).ConfigureAwait(false))
+        if (identity.ConfiguredAddress.Length > 0 && _configuredAddresses.Count > 1 && !await announce(address).ConfigureAwait(false))
             return false;
-        _directory.SetConfiguredAddress(own);
+        _directory.SetConfiguredAddress(address);
         return true;
     }
 
     /// <summary>Connects to any nodes in the given lists that this node does not know yet. Calls must not overlap.</summary>
-    /// <param name="forgets">
+    /// <param name="dropRemoved">
     /// Whether to also disconnect from removed nodes. Pass true only if no group on this node still needs them.
     /// </param>
-    public async Task MeetAsync(NodeList[] lists, bool forgets, CancellationToken cancellationToken)
+    public async Task MergeNodeListsAsync(NodeList[] lists, bool dropRemoved, CancellationToken cancellationToken)
     {
-        ImmutableSortedDictionary<long, string> known = _peers.Members.ToImmutableSortedDictionary();
-        bool HasLeft(long id) =>
-            (forgets ? id != _directory.Identity.NodeId : !known.ContainsKey(id)) && lists.Any(list => list.Former.Contains((int)id));
+        ImmutableSortedDictionary<long, string> current = _peers.Members.ToImmutableSortedDictionary();
+        bool IsRemoved(long id) =>
+            (dropRemoved ? id != _directory.Identity.NodeId : !current.ContainsKey(id))
+            && lists.Any(list => list.RemovedIds.Contains((int)id));
         ImmutableSortedDictionary<long, string> next = lists.SelectMany(static list => list.Nodes)
-            .Select(static node => KeyValuePair.Create((long)node.Id, node.Address)).Concat(known)
-            .DistinctBy(static node => node.Key).Where(node => !HasLeft(node.Key)).ToImmutableSortedDictionary();
-        if (!next.Keys.SequenceEqual(known.Keys))
+            .Select(static node => KeyValuePair.Create((long)node.Id, node.Address)).Concat(current)
+            .DistinctBy(static node => node.Key).Where(node => !IsRemoved(node.Key)).ToImmutableSortedDictionary();
+        if (!next.Keys.SequenceEqual(current.Keys))
             await SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Asks a node for the id of its data directory. Null if the node does not answer or has not joined this site yet.</summary>
-    public async Task<Guid?> StoreOfAsync(long nodeId, CancellationToken cancellationToken) =>
-        Members.Peer(nodeId) is { } peer && await _bootstrap.AskAsync(peer, cancellationToken).ConfigureAwait(false) is { } info
-            && info.History == _directory.Identity.History
-            ? info.Store
+    public async Task<Guid?> QueryStoreIdAsync(long nodeId, CancellationToken cancellationToken) =>
+        Members.GetPeer(nodeId) is { } peer && await _bootstrap.QueryPeerAsync(peer, cancellationToken).ConfigureAwait(false) is { } info
+            && info.HistoryId == _directory.Identity.HistoryId
+            ? info.StoreId
             : null;
 
     /// <summary>
     /// Connects to the other nodes, and returns whether enough of them have intact disks to supply all committed entries. See
-    /// <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>. Use a separate instance for this check, and do not call <see cref="StartAsync"/>
+    /// <see cref="SiteBootstrap.PeersHaveAllDataAsync"/>. Use a separate instance for this check, and do not call <see cref="StartAsync"/>
     /// on it.
     /// </summary>
-    public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
+    public async Task<bool> PeersHaveAllDataAsync(CancellationToken cancellationToken)
     {
-        _progress.Needs(this);
+        _progress.IncludeUnreachablePeers(this);
         await _peers.StartAsync(cancellationToken).ConfigureAwait(false);
-        return await _bootstrap.HaveOthersAllDataAsync(cancellationToken).ConfigureAwait(false);
+        return await _bootstrap.PeersHaveAllDataAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    public Task<ReadOnlyMemory<byte>> AskAsync(long nodeId, ReadOnlyMemory<byte> question, CancellationToken cancellationToken) =>
-        Members.Ids.Contains(nodeId) && Members.Peer(nodeId) is { } peer
-            ? peer.CallAsync(0, PeerMethod.Node, question, cancellationToken)
+    public Task<ReadOnlyMemory<byte>> CallAsync(long nodeId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
+        Members.Ids.Contains(nodeId) && Members.GetPeer(nodeId) is { } peer
+            ? peer.CallAsync(0, PeerMethod.Node, request, cancellationToken)
             : Task.FromException<ReadOnlyMemory<byte>>(new IOException($"Node {nodeId} is not a peer in this site."));
 
-    public string AddressOf(long nodeId) => _peers.Members.GetValueOrDefault(nodeId) ?? "";
+    public string GetAddress(long nodeId) => _peers.Members.GetValueOrDefault(nodeId) ?? "";
 
-    public void AnswerBy(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> answer) =>
-        Volatile.Write(ref _answer, answer);
+    public void SetHandler(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> handler) =>
+        Volatile.Write(ref _nodeRequestHandler, handler);
 
     public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
@@ -190,37 +193,39 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         switch (method)
         {
             case PeerMethod.Site when group == 0:
-                return _bootstrap.Answer();
-            case PeerMethod.Site when MembersRequest.Is(request):
-                return Volatile.Read(ref _groups).TellMembers(group, request);
+                return _bootstrap.EncodeSiteInfo();
+            case PeerMethod.Site when MembersRequest.IsMembersRequest(request):
+                return Volatile.Read(ref _groups).HandleMembersRequest(group, request);
             case PeerMethod.Site:
-                return GroupRecovery.Answer(KnownTerm(group));
+                return GroupRecovery.EncodeTermReply(FindTerm(group));
             case PeerMethod.ChangeNodes:
                 return await Volatile.Read(ref _groups).ChangeNodesAsync(request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Removed:
-                Volatile.Read(ref _groups).Leave(fromNode);
+                Volatile.Read(ref _groups).OnRemoved(fromNode);
                 return default;
             case PeerMethod.Found:
-                return _bootstrap.OnFounded(request);
+                return _bootstrap.OnSiteCreated(request);
             case PeerMethod.Commits or PeerMethod.Heartbeats:
                 INodeConsensus consensus = Volatile.Read(ref _groups).Consensus ?? throw new IOException("the node is starting");
                 return await consensus.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Disk:
-                return Volatile.Read(ref _groups).Disks?.Receive(fromNode, request) ?? throw new IOException("the node is starting");
+                return Volatile.Read(ref _groups).Disks?.HandlePeerReport(fromNode, request)
+                    ?? throw new IOException("the node is starting");
             case PeerMethod.Node:
-                return Volatile.Read(ref _answer) is { } answer
-                    ? await answer(request, cancellationToken).ConfigureAwait(false)
+                return Volatile.Read(ref _nodeRequestHandler) is { } handler
+                    ? await handler(request, cancellationToken).ConfigureAwait(false)
                     : throw new IOException("the node is starting");
-            case PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose when _source is { } source:
+            case PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose when _snapshotSource is { } source:
                 Volatile.Read(ref _groups).Find(group)?.RecordSnapshotRequest();
                 return await source.HandleAsync(fromNode, group, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Stage:
-                bool isHere = Volatile.Read(ref _groups).Stage(fromNode, group, BinaryPrimitives.ReadUInt128LittleEndian(request.Span));
-                return new byte[] { isHere ? (byte)1 : (byte)0 };
+                bool isStaged = Volatile.Read(ref _groups)
+                    .EnsureSnapshotStaging(fromNode, group, BinaryPrimitives.ReadUInt128LittleEndian(request.Span));
+                return new byte[] { isStaged ? (byte)1 : (byte)0 };
             default:
-                return Volatile.Read(ref _groups).Find(group) is { } found
-                    ? await found.Endpoint.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false)
-                    : NotHere(group, method);
+                return Volatile.Read(ref _groups).Find(group) is { } tableGroup
+                    ? await tableGroup.Endpoint.HandleAsync(fromNode, method, request, cancellationToken).ConfigureAwait(false)
+                    : ReplyNotRunning(group, method);
         }
     }
 
@@ -237,38 +242,39 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     /// <summary>
     /// Returns this node's term in a group. Null if the node's disk was lost, is a copy or has no usable log.
     /// </summary>
-    private long? KnownTerm(long group)
+    private long? FindTerm(long group)
     {
-        if (Volatile.Read(ref _groups).Find(group) is { } running)
-            return running.Term;
-        return _directory.Identity.State == NodeState.Member && _directory.IsInPlace && _log is { } log
+        if (Volatile.Read(ref _groups).Find(group) is { } tableGroup)
+            return tableGroup.Term;
+        return _directory.Identity.State == NodeState.Member && _directory.IsOriginal && _log is { } log
             ? log.ReadHardState(group)?.Term ?? 0
             : null;
     }
 
-    private static ReadOnlyMemory<byte> NotHere(long group, PeerMethod method) => method is PeerMethod.Propose or PeerMethod.ReadIndex
-        ? PeerMessages.EncodeOutcome(
-            GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
-        : throw new IOException($"group {group} does not run on this node");
+    private static ReadOnlyMemory<byte> ReplyNotRunning(long group, PeerMethod method) =>
+        method is PeerMethod.Propose or PeerMethod.ReadIndex
+            ? PeerMessageCodec.EncodeOutcome(
+                GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
+            : throw new IOException($"group {group} does not run on this node");
 
     /// <summary>A placeholder used while the node is starting. It contains no groups and rejects requests.</summary>
-    private sealed class NoGroups : ISiteGroups
+    private sealed class NoGroups : IGroupRequestTarget
     {
         public static readonly NoGroups Instance = new();
 
         public TableGroup? Find(long groupId) => null;
 
-        public void Leave(long toldBy) => throw new IOException("the node is starting");
+        public void OnRemoved(long fromNode) => throw new IOException("the node is starting");
 
-        public ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request) =>
+        public ReadOnlyMemory<byte> HandleMembersRequest(long groupId, ReadOnlyMemory<byte> request) =>
             throw new IOException("the node is starting");
 
         public Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
             throw new IOException("the node is starting");
 
-        public bool Stage(long fromNode, long groupId, UInt128 files) => false;
+        public bool EnsureSnapshotStaging(long fromNode, long groupId, UInt128 snapshotHash) => false;
 
-        public SiteDisks? Disks => null;
+        public SiteDiskTracker? Disks => null;
 
         public INodeConsensus? Consensus => null;
     }
@@ -277,28 +283,26 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 /// <summary>
 /// The operations on this node's Raft groups that <c>SiteNetwork</c> needs to serve the RPCs of other nodes. Thread-safe.
 /// </summary>
-internal interface ISiteGroups
+internal interface IGroupRequestTarget
 {
-    /// <summary>Returns the group with the given id, or null if it is not running on this node.</summary>
     TableGroup? Find(long groupId);
 
     /// <summary>Returns the members of a Raft group, encoded as the reply to a <see cref="MembersRequest"/>.</summary>
     /// <exception cref="IOException">The group is not running on this node, or has not committed the requested index.</exception>
-    ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request);
+    ReadOnlyMemory<byte> HandleMembersRequest(long groupId, ReadOnlyMemory<byte> request);
 
-    /// <summary>Stops this node because it was removed from the site.</summary>
-    void Leave(long toldBy);
+    void OnRemoved(long fromNode);
 
     /// <inheritdoc cref="SiteMembership.HandleAsync"/>
     Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>The free disk space of the site's nodes. Null while this node is starting.</summary>
-    SiteDisks? Disks { get; }
+    SiteDiskTracker? Disks { get; }
 
     /// <summary>This node's Raft engine. Null while the node is starting.</summary>
     INodeConsensus? Consensus { get; }
 
     /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>
     /// <returns>True if this node already has the snapshot, so that no download is needed.</returns>
-    bool Stage(long fromNode, long groupId, UInt128 files);
+    bool EnsureSnapshotStaging(long fromNode, long groupId, UInt128 snapshotHash);
 }

@@ -25,8 +25,8 @@ public sealed record SiteOptions
     /// Supplies a new site's history id, the random id shared by all sites that replicate the same data. A leader site generates the id,
     /// and a follower site takes the leader site's. If this property is null, a node with an empty disk can only join an existing site.
     /// </summary>
-    public Func<CancellationToken, Task<Guid>>? NewHistory { get; init; } = static _ => Task.FromResult(Guid.NewGuid());
+    public Func<CancellationToken, Task<Guid>>? GetHistoryId { get; init; } = static _ => Task.FromResult(Guid.NewGuid());
 
     /// <summary>The maximum number of snapshots that this node fetches concurrently. At least 1.</summary>
-    public int SnapshotFetches { get; init; } = 2;
+    public int MaxSnapshotFetches { get; init; } = 2;
 }

@@ -7,10 +7,10 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// A snapshot whose files were built from a stream of key-value records, rather than copied from a live table. <see cref="OfferedFiles"/>
-/// can serve it. Disposing this object deletes the files. Thread-safe.
+/// A snapshot whose files were built from a stream of key-value records, rather than copied from a live table.
+/// <see cref="ExternalSnapshotServer"/> can serve it. Disposing this object deletes the files. Thread-safe.
 /// </summary>
-internal sealed class BuiltSnapshot : ITableFiles
+internal sealed class BuiltSnapshot : ISnapshotFileSet
 {
     private readonly string _root;
 
@@ -20,17 +20,17 @@ internal sealed class BuiltSnapshot : ITableFiles
 
     public async Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken)
     {
-        using SafeFileHandle handle = File.OpenHandle(Path.Combine(FilesIn(_root), Manifest.Files[file].Name));
+        using SafeFileHandle handle = File.OpenHandle(Path.Combine(GetFilesPath(_root), Manifest.Files[file].Name));
         byte[] bytes = new byte[count];
         return bytes.AsMemory(0, await RandomAccess.ReadAsync(handle, bytes, offset, cancellationToken).ConfigureAwait(false));
     }
 
     /// <summary>Hard-links the files into a download directory. A fetch of this snapshot then finds nothing left to copy.</summary>
-    public void LinkInto(SnapshotPaths paths)
+    public void LinkInto(SnapshotDownloadPaths paths)
     {
         paths.Remove();
-        new SnapshotFiles(paths).Begin(Manifest);
-        DurableFile.LinkFiles(FilesIn(_root), paths.State);
+        new SnapshotDownloadFiles(paths).Prepare(Manifest);
+        DurableFile.LinkFiles(GetFilesPath(_root), paths.CompleteFiles);
     }
 
     public ValueTask DisposeAsync()
@@ -40,24 +40,25 @@ internal sealed class BuiltSnapshot : ITableFiles
     }
 
     /// <summary>Builds a snapshot from the given pages of key-value records.</summary>
-    /// <param name="scratch">The directory in which to build the files. The node empties it at startup.</param>
-    internal static async Task<ITableFiles> OfAsync(
-        string scratch, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+    /// <param name="scratchPath">The directory in which to build the files. The node empties it at startup.</param>
+    internal static async Task<ISnapshotFileSet> BuildAsync(
+        string scratchPath, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
         StorageEnvironment environment, CancellationToken cancellationToken)
     {
         Guid id = Guid.NewGuid();
-        string root = Directory.CreateDirectory(Path.Combine(scratch, $"build{id:N}")).FullName;
+        string root = Directory.CreateDirectory(Path.Combine(scratchPath, $"build{id:N}")).FullName;
         try
         {
-            using (TableLoader loader = new(Path.Combine(root, "table"), incarnation, environment))
+            using (TableBulkLoader loader = new(Path.Combine(root, "table"), incarnation, environment))
             {
-                await foreach (IReadOnlyList<LoadedRecord> page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
+                await foreach (IReadOnlyList<ImportedRecord> page in pages.WithCancellation(cancellationToken).ConfigureAwait(false))
                     await Task.Run(() => loader.Add(page), cancellationToken).ConfigureAwait(false);
-                await Task.Run(() => loader.Complete(revision, epoch, FilesIn(root)), cancellationToken).ConfigureAwait(false);
+                await Task.Run(() => loader.Complete(revision, epoch, GetFilesPath(root)), cancellationToken).ConfigureAwait(false);
             }
 
             return new BuiltSnapshot(root, await Task.Run(
-                () => SnapshotManifest.Of(id, FilesIn(root), static () => 0, cancellationToken), cancellationToken).ConfigureAwait(false));
+                () => SnapshotManifest.FromDirectory(id, GetFilesPath(root), static () => 0, cancellationToken),
+                cancellationToken).ConfigureAwait(false));
         }
         catch
         {
@@ -66,5 +67,5 @@ internal sealed class BuiltSnapshot : ITableFiles
         }
     }
 
-    private static string FilesIn(string root) => Path.Combine(root, "files");
+    private static string GetFilesPath(string root) => Path.Combine(root, "files");
 }

@@ -9,40 +9,40 @@ namespace Regatta.Tables.Snapshots;
 /// </summary>
 public sealed class ChangelogPins(TimeProvider time)
 {
-    private const int MostPins = 4096;
+    private const int MaxPins = 4096;
 
     // How long revisions stay pinned after a site's last request. The site needs this time to copy the snapshot to its other nodes.
-    private static readonly TimeSpan Idle = TimeSpan.FromMinutes(5);
+    private static readonly TimeSpan IdleTimeout = TimeSpan.FromMinutes(5);
 
     // The maximum lifetime of a pin, so that no site can block changelog compaction forever.
-    private static readonly TimeSpan Longest = TimeSpan.FromHours(12);
+    private static readonly TimeSpan MaxLifetime = TimeSpan.FromHours(12);
 
     // How long compaction must still keep the pinned revisions after Release is called. A site that follows a staged table requests these
     // revisions twice: before it installs the snapshot, and again afterwards.
-    private static readonly TimeSpan Linger = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan ReleaseDelay = TimeSpan.FromSeconds(5);
 
-    private readonly long _started = time.GetTimestamp();
+    private readonly long _startedAt = time.GetTimestamp();
     private readonly Dictionary<(long Group, Guid Fetch), Pin> _pins = [];
 
-    private TimeSpan Now => time.GetElapsedTime(_started);
+    private TimeSpan Uptime => time.GetElapsedTime(_startedAt);
 
     /// <summary>
     /// Updates the pins when this node answers another site's snapshot request. Opening a snapshot pins its revision in the changelog, and
     /// each later request renews that pin. A download that resumes under a new id, as after a restart, gets a copy of the pin.
     /// </summary>
-    public void Note(Guid fetch, long groupId, byte call, ReadOnlySpan<byte> request, ReadOnlySpan<byte> reply)
+    public void OnSnapshotRequest(Guid fetchId, long groupId, byte call, ReadOnlySpan<byte> request, ReadOnlySpan<byte> reply)
     {
-        SnapshotManifest? opened = (PeerMethod)call == PeerMethod.SnapshotOpen ? SnapshotOpenReply.Decode(reply).Manifest : null;
-        Guid? read = (PeerMethod)call == PeerMethod.SnapshotRead ? SnapshotReadRequest.Decode(request).Id : null;
+        SnapshotManifest? manifest = (PeerMethod)call == PeerMethod.SnapshotOpen ? SnapshotOpenReply.Decode(reply).Manifest : null;
+        Guid? snapshotId = (PeerMethod)call == PeerMethod.SnapshotRead ? SnapshotReadRequest.Decode(request).Id : null;
         lock (_pins)
         {
-            if (opened is not null && _pins.Count < MostPins)
-                _pins[(groupId, fetch)] = new Pin(groupId, opened.Id, opened.Applied.Revision, Now);
-            if (!_pins.ContainsKey((groupId, fetch)) && _pins.Count < MostPins
-                && _pins.Values.FirstOrDefault(other => other.Group == groupId && other.Snapshot == read) is { } resumed)
-                _pins[(groupId, fetch)] = resumed with { };
-            if (_pins.TryGetValue((groupId, fetch), out Pin? pin))
-                pin.Until = Now + Idle;
+            if (manifest is not null && _pins.Count < MaxPins)
+                _pins[(groupId, fetchId)] = new Pin(groupId, manifest.Id, manifest.Applied.Revision, Uptime);
+            if (!_pins.ContainsKey((groupId, fetchId)) && _pins.Count < MaxPins
+                && _pins.Values.FirstOrDefault(other => other.Group == groupId && other.SnapshotId == snapshotId) is { } original)
+                _pins[(groupId, fetchId)] = original with { };
+            if (_pins.TryGetValue((groupId, fetchId), out Pin? pin))
+                pin.ExpiresAt = Uptime + IdleTimeout;
         }
     }
 
@@ -51,26 +51,25 @@ public sealed class ChangelogPins(TimeProvider time)
     {
         lock (_pins)
         {
-            TimeSpan soon = Now + Linger;
-            _pins.Values.Where(pin => pin.Group == groupId && pin.Revision == revision && pin.Until > soon)
-                .MinBy(static pin => pin.Until)?.Until = soon;
+            TimeSpan expiresAt = Uptime + ReleaseDelay;
+            _pins.Values.Where(pin => pin.Group == groupId && pin.Revision == revision && pin.ExpiresAt > expiresAt)
+                .MinBy(static pin => pin.ExpiresAt)?.ExpiresAt = expiresAt;
         }
     }
 
-    /// <summary>Returns the oldest pinned revision of a group's changelog, or null if no revision is pinned.</summary>
-    public long? Oldest(long groupId)
+    public long? GetOldestRevision(long groupId)
     {
         lock (_pins)
         {
-            TimeSpan now = Now;
-            foreach (var expired in _pins.Where(one => now > one.Value.Until || now > one.Value.Since + Longest))
+            TimeSpan now = Uptime;
+            foreach (var expired in _pins.Where(pair => now > pair.Value.ExpiresAt || now > pair.Value.CreatedAt + MaxLifetime))
                 _pins.Remove(expired.Key);
             return _pins.Values.Where(pin => pin.Group == groupId).Min(static pin => (long?)pin.Revision);
         }
     }
 
-    private sealed record Pin(long Group, Guid Snapshot, long Revision, TimeSpan Since)
+    private sealed record Pin(long Group, Guid SnapshotId, long Revision, TimeSpan CreatedAt)
     {
-        public TimeSpan Until { get; set; }
+        public TimeSpan ExpiresAt { get; set; }
     }
 }

@@ -4,13 +4,15 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>A downloaded snapshot that is complete, synced and verified on this node's disk, but not installed yet.</summary>
-/// <param name="Paths">Where it is stored. The directory <see cref="SnapshotPaths.State"/> can be opened as a table.</param>
+/// <param name="Paths">
+/// Where it is stored. The directory <see cref="SnapshotDownloadPaths.CompleteFiles"/> can be opened as a table.
+/// </param>
 /// <param name="LeaderTerm">
 /// The serving node's Raft term when the snapshot was requested; at least the term of <paramref name="Applied"/>.
 /// </param>
-/// <param name="Files">The hash that identifies the snapshot's content.</param>
-internal sealed record FetchedSnapshot(long Group, SnapshotPaths Paths, AppliedState Applied, long LeaderTerm, UInt128 Files)
+/// <param name="ContentHash">The hash that identifies the snapshot's content.</param>
+internal sealed record FetchedSnapshot(long Group, SnapshotDownloadPaths Paths, AppliedState Applied, long LeaderTerm, UInt128 ContentHash)
 {
-    /// <summary>The group's members as reported by the serving node. See <see cref="StateSwitch.Members"/>.</summary>
+    /// <summary>The group's members as reported by the serving node. See <see cref="SnapshotMetadata.Members"/>.</summary>
     public GroupMembers? Members { get; init; }
 }

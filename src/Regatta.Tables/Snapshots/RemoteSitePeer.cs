@@ -2,7 +2,7 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Sends one of the snapshot RPCs of <see cref="SnapshotCalls"/> to a node of another site.</summary>
+/// <summary>Sends one of the snapshot RPCs of <see cref="SnapshotRpcClient"/> to a node of another site.</summary>
 /// <param name="call">The RPC to send, as the numeric value of its <see cref="PeerMethod"/>.</param>
 /// <returns>The other node's reply.</returns>
 public delegate Task<ReadOnlyMemory<byte>> RemoteSiteCall(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);

@@ -6,7 +6,7 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>
 /// The kind of client that downloads a snapshot. Each kind has its own limit on open snapshots, so that it cannot starve the others.
 /// </summary>
-internal enum SnapshotReader
+internal enum SnapshotClientKind
 {
     Node,
     OtherSite,
@@ -17,7 +17,7 @@ internal enum SnapshotReader
 /// A snapshot on this node's disk that other nodes are downloading. The lock of <see cref="SnapshotSource"/> guards its readers and
 /// timestamps.
 /// </summary>
-internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string directory)
+internal sealed class ServedSnapshot(Guid id, long group, UInt128 stagedHash, string directory)
 {
     public Guid Id => id;
 
@@ -26,43 +26,38 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     /// <summary>
     /// Identifies the source of the files: 0 for the live table, or otherwise the hash of a snapshot that awaits installation on this node.
     /// </summary>
-    public UInt128 Staged => staged;
+    public UInt128 StagedHash => stagedHash;
 
     /// <summary>
     /// The nodes that have this snapshot open. A set rather than a count, because open and close requests can be repeated.
     /// </summary>
-    public HashSet<long> Users { get; } = [];
+    public HashSet<long> ClientIds { get; } = [];
 
-    /// <summary>
-    /// Who requested the snapshot: a node of this site, another site, or a backup. Each kind has its own limit on open snapshots.
-    /// </summary>
-    public SnapshotReader Reader { get; init; }
+    public SnapshotClientKind ClientKind { get; init; }
 
-    /// <summary>The number of reads in progress.</summary>
-    public int Reading { get; set; }
+    public int ActiveReadCount { get; set; }
 
-    /// <summary>The timestamp at which the snapshot was last opened or read.</summary>
-    public long UsedAt { get; set; }
+    public long LastUsedAt { get; set; }
 
-    /// <summary>The timestamp at which the snapshot became ready.</summary>
-    public long MadeAt { get; set; }
+    public long ReadyAt { get; set; }
 
     /// <summary>The snapshot's file list. Null while the snapshot is being created.</summary>
     public SnapshotManifest? Manifest { get; set; }
 
     /// <summary>The task that creates the snapshot. It keeps running if the request that started it is cancelled.</summary>
-    public Task<SnapshotManifest> Making { get; set; } = Task.FromException<SnapshotManifest>(new InvalidOperationException("not begun"));
+    public Task<SnapshotManifest> CreationTask { get; set; } =
+        Task.FromException<SnapshotManifest>(new InvalidOperationException("not begun"));
 
     /// <summary>Creates the checkpoint and hashes its files. Slow, because it reads the whole table.</summary>
-    public SnapshotManifest Make(SnapshotOrigin origin, CancellationToken cancellationToken)
+    public SnapshotManifest Create(SnapshotCallbacks origin, CancellationToken cancellationToken)
     {
         origin.Checkpoint(directory);
-        return SnapshotManifest.Of(id, directory, origin.Term, cancellationToken);
+        return SnapshotManifest.FromDirectory(id, directory, origin.GetTerm, cancellationToken);
     }
 
     /// <summary>
     /// Reads the requested bytes and returns the encoded reply, or null if the snapshot has been deleted. Validate the request with
-    /// <see cref="Check"/> first.
+    /// <see cref="Validate"/> first.
     /// </summary>
     public async Task<byte[]?> ReadAsync(SnapshotReadRequest request, CancellationToken cancellationToken)
     {
@@ -71,18 +66,18 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
             string path = Path.Combine(directory, Manifest!.Files[request.File].Name);
             using SafeFileHandle file = File.OpenHandle(
                 path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete, FileOptions.Asynchronous);
-            byte[] reply = SnapshotReadReply.New(request.Count);
-            Memory<byte> rest = SnapshotReadReply.Bytes(reply);
-            for (long at = request.Offset; rest.Length > 0;)
+            byte[] reply = SnapshotReadReply.Allocate(request.Count);
+            Memory<byte> rest = SnapshotReadReply.GetPayload(reply);
+            for (long offset = request.Offset; rest.Length > 0;)
             {
-                int read = await RandomAccess.ReadAsync(file, rest, at, cancellationToken).ConfigureAwait(false);
+                int read = await RandomAccess.ReadAsync(file, rest, offset, cancellationToken).ConfigureAwait(false);
                 if (read == 0)
-                    throw new StorageCorruptionException($"The file '{path}' ends at {at}, and was longer when the snapshot was made.");
-                at += read;
+                    throw new StorageCorruptionException($"The file '{path}' ends at {offset}, and was longer when the snapshot was made.");
+                offset += read;
                 rest = rest[read..];
             }
 
-            SnapshotReadReply.Seal(reply);
+            SnapshotReadReply.WriteChecksum(reply);
             return reply;
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
@@ -93,7 +88,7 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
 
     /// <summary>Validates a read request against the snapshot's manifest.</summary>
     /// <exception cref="InvalidDataException">The file index or the byte range is out of bounds.</exception>
-    public void Check(SnapshotReadRequest request)
+    public void Validate(SnapshotReadRequest request)
     {
         IReadOnlyList<SnapshotFile> files = Manifest!.Files;
         if (request.File >= files.Count)

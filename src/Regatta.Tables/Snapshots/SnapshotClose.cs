@@ -14,13 +14,13 @@ internal readonly record struct SnapshotCloseRequest(Guid Id)
     public static SnapshotCloseRequest Decode(ReadOnlySpan<byte> message)
     {
         SnapshotMessageReader reader = new(message, "A request to close a snapshot", Format);
-        SnapshotCloseRequest request = new(reader.Guid());
-        reader.End();
+        SnapshotCloseRequest request = new(reader.ReadGuid());
+        reader.ExpectEnd();
         return request;
     }
 
     /// <summary>Checks that a reply is well formed. The reply carries no data.</summary>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static void DecodeReply(ReadOnlySpan<byte> message) =>
-        new SnapshotMessageReader(message, "The reply to a request to close a snapshot", Format).End();
+        new SnapshotMessageReader(message, "The reply to a request to close a snapshot", Format).ExpectEnd();
 }

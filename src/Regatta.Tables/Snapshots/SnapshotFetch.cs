@@ -20,16 +20,15 @@ namespace Regatta.Tables.Snapshots;
 /// download.
 /// </param>
 internal sealed partial class SnapshotFetch(
-    SnapshotPaths paths, long group, Incarnation incarnation, SnapshotFetchOptions options, TimeProvider time,
+    SnapshotDownloadPaths paths, long group, Incarnation incarnation, SnapshotFetchOptions options, TimeProvider time,
     ILogger<SnapshotFetch> logger)
 {
-    private readonly SnapshotFiles _files = new(paths);
+    private readonly SnapshotDownloadFiles _files = new(paths);
 
-    /// <summary>Creates the delays between failed fetches within a site.</summary>
     public static Backoff NewBackoff() => new(TimeSpan.FromMilliseconds(100), TimeSpan.FromSeconds(2), Random.Shared);
 
     /// <summary>Downloads a snapshot from the given node, or resumes an interrupted download.</summary>
-    /// <param name="least">The minimum index and revision of the snapshot.</param>
+    /// <param name="request">The minimum index and revision of the snapshot.</param>
     /// <exception cref="PeerUnavailableException">The other node is unreachable; call again.</exception>
     /// <exception cref="PeerCallException">The other node answered with an error; call again.</exception>
     /// <exception cref="SnapshotUnavailableException">The other node cannot supply a snapshot now; call again later.</exception>
@@ -38,33 +37,33 @@ internal sealed partial class SnapshotFetch(
     /// The received data is repeatedly damaged or malformed, or belongs to a different incarnation of the table.
     /// </exception>
     /// <exception cref="IOException">This node's disk cannot be written, or has too little space.</exception>
-    public async Task<FetchedSnapshot> RunAsync(IPeer peer, SnapshotOpenRequest least, CancellationToken cancellationToken)
+    public async Task<FetchedSnapshot> RunAsync(IPeer peer, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
-        SnapshotCalls calls = new(peer, group, options, time);
+        SnapshotRpcClient client = new(peer, group, options, time);
         SnapshotManifest? manifest = _files.ReadManifest();
-        if (manifest is not null && (!least.IsMetBy(manifest) || manifest.Applied.Incarnation != incarnation))
+        if (manifest is not null && (!request.IsMetBy(manifest) || manifest.Applied.Incarnation != incarnation))
             manifest = null;
-        for (int opens = 0; ; opens++)
+        for (int reopenCount = 0; ; reopenCount++)
         {
-            if (!least.IsCompacted)
-                manifest ??= await OpenAsync(calls, peer.NodeId, least, cancellationToken).ConfigureAwait(false);
+            if (!request.IsCompacted)
+                manifest ??= await OpenAsync(client, peer.NodeId, request, cancellationToken).ConfigureAwait(false);
             // The stored manifest of a snapshot that is too large spares the other node from creating it again at each attempt.
-            if (manifest is null || manifest.Bytes > MaxBytes(_files.Bytes))
-                manifest = await OpenCompactedAsync(calls, peer.NodeId, least, manifest, cancellationToken).ConfigureAwait(false);
-            if (await PullAsync(calls, peer.NodeId, manifest, cancellationToken).ConfigureAwait(false))
+            if (manifest is null || manifest.Bytes > GetMaxBytes(_files.Bytes))
+                manifest = await OpenCompactedAsync(client, peer.NodeId, request, manifest, cancellationToken).ConfigureAwait(false);
+            if (await DownloadAsync(client, peer.NodeId, manifest, cancellationToken).ConfigureAwait(false))
                 break;
             LogGone(group, manifest.Id, peer.NodeId);
             manifest = null;
-            if (opens == options.MaxOpens)
+            if (reopenCount == options.MaxFetchRestarts)
                 throw new SnapshotUnavailableException(
                     SnapshotRefusal.Gone, $"Group {group}: node {peer.NodeId} deletes its snapshots before they can be read.");
         }
 
-        _files.Finish();
+        _files.SyncDirectories();
         LogFetched(group, manifest.Id, manifest.Applied.Index, manifest.Bytes);
-        await CloseAsync(calls, manifest.Id, cancellationToken).ConfigureAwait(false);
+        await CloseAsync(client, manifest.Id, cancellationToken).ConfigureAwait(false);
         await Task.Run(() => Verify(manifest), cancellationToken).ConfigureAwait(false);
-        return new FetchedSnapshot(group, paths, manifest.Applied, manifest.LeaderTerm, StagedSnapshot.HashOf(manifest));
+        return new FetchedSnapshot(group, paths, manifest.Applied, manifest.LeaderTerm, StagedSnapshotHash.ComputeHash(manifest));
     }
 
     /// <summary>
@@ -74,7 +73,7 @@ internal sealed partial class SnapshotFetch(
     {
         try
         {
-            TableChecksums.Verify(paths.State);
+            TableFileVerifier.Verify(paths.CompleteFiles);
         }
         catch (StorageCorruptionException e)
         {
@@ -88,47 +87,53 @@ internal sealed partial class SnapshotFetch(
     }
 
     private async Task<SnapshotManifest> OpenAsync(
-        SnapshotCalls calls, long node, SnapshotOpenRequest least, CancellationToken cancellationToken)
+        SnapshotRpcClient client, long node, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
-        SnapshotOpenReply reply = await calls.OpenAsync(least, cancellationToken).ConfigureAwait(false);
+        SnapshotOpenReply reply = await client.OpenAsync(request, cancellationToken).ConfigureAwait(false);
         if (reply.Status == SnapshotOpenStatus.Busy)
             throw new SnapshotUnavailableException(
                 SnapshotRefusal.Busy, $"Group {group}: node {node} is already sending the maximum number of snapshots.");
-        if (reply.Manifest is not { } manifest || !least.IsMetBy(manifest))
+        if (reply.Manifest is not { } manifest || !request.IsMetBy(manifest))
             throw new SnapshotUnavailableException(SnapshotRefusal.Behind,
-                $"Group {group}: node {node} has not reached index {least.LeastIndex} and revision {least.LeastRevision} itself.");
+                $"Group {group}: node {node} has not reached index {request.MinIndex} and revision {request.MinRevision} itself.");
         if (manifest.Applied.Incarnation != incarnation)
             throw new InvalidDataException(
                 $"Group {group}: node {node} has the table in incarnation {manifest.Applied.Incarnation}, and it should be {incarnation} "
                 + "(a table gets a new incarnation when it is recreated).");
-        _files.Begin(manifest);
+        _files.Prepare(manifest);
         LogBegun(group, manifest.Id, manifest.Applied.Index, node, manifest.Files.Count, manifest.Bytes);
         return manifest;
     }
 
-    /// <param name="whole">The snapshot that does not fit, or null if none was asked for.</param>
+    /// <param name="fullManifest">The snapshot that does not fit, or null if none was asked for.</param>
     private async Task<SnapshotManifest> OpenCompactedAsync(
-        SnapshotCalls calls, long node, SnapshotOpenRequest least, SnapshotManifest? whole, CancellationToken cancellationToken)
+        SnapshotRpcClient client, long node, SnapshotOpenRequest request, SnapshotManifest? fullManifest,
+        CancellationToken cancellationToken)
     {
-        long max = MaxBytes(_files.Bytes);
-        if (max <= 0 || !options.AcceptsCompacted || (least.Staged != 0 && !least.IsCompacted))
-            throw TooLarge(whole);
+        long maxBytes = GetMaxBytes(_files.Bytes);
+        if (maxBytes <= 0 || !options.AcceptsCompacted || (request.StagedHash != 0 && !request.IsCompacted))
+            throw TooLargeError(fullManifest);
         try
         {
-            return await OpenAsync(calls, node, least with { Staged = SnapshotOpenRequest.Compacted, MaxBytes = max }, cancellationToken)
+            return await OpenAsync(client, node, request with
+            {
+                StagedHash = SnapshotOpenRequest.CompactedSentinelHash,
+                MaxBytes = maxBytes,
+            }, cancellationToken)
                 .ConfigureAwait(false);
         }
         catch (IOException e) when (e is not SyncFailedException)
         {
-            throw TooLarge(whole, e);
+            throw TooLargeError(fullManifest, e);
         }
     }
 
     /// <summary>Downloads the parts of the snapshot that are still missing.</summary>
     /// <returns>False if the serving node has deleted the snapshot.</returns>
-    private async Task<bool> PullAsync(SnapshotCalls calls, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
+    private async Task<bool> DownloadAsync(
+        SnapshotRpcClient client, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
     {
-        Dictionary<string, int> damaged = [];
+        Dictionary<string, int> failuresByFile = [];
         // Check that the snapshot fits on disk before listing its chunks. For an oversized snapshot, the list itself would be huge.
         ThrowIfTooLarge(manifest, _files.Bytes);
         while (true)
@@ -137,54 +142,55 @@ internal sealed partial class SnapshotFetch(
             for (int i = 0; i < manifest.Files.Count; i++)
             {
                 if (!_files.IsComplete(manifest.Files[i]))
-                    AddMissing(manifest.Files[i], i, missing);
+                    AddMissingChunks(manifest.Files[i], i, missing);
             }
 
             if (missing.Count == 0)
                 return true;
-            await foreach (string? file in WriteAsync(calls, manifest, missing, cancellationToken).ConfigureAwait(false))
+            await foreach (string? file in DownloadChunksAsync(client, manifest, missing, cancellationToken).ConfigureAwait(false))
             {
                 if (file is null)
                     return false;
-                int times = damaged[file] = damaged.GetValueOrDefault(file) + 1;
+                int failureCount = failuresByFile[file] = failuresByFile.GetValueOrDefault(file) + 1;
                 LogDamaged(group, file, manifest.Id, node);
-                if (times <= options.MaxRepeats)
+                if (failureCount <= options.MaxCorruptionRetries)
                     continue;
                 // Forget this snapshot. The next attempt would otherwise resume it, whichever node it asks.
                 File.Delete(paths.Manifest);
                 throw new InvalidDataException(
-                    $"Group {group}: file {file} of the snapshot of node {node} was fetched {times} times and never had the hash that "
-                        + "the node gave. Check the disks of both nodes.");
+                    $"Group {group}: file {file} of the snapshot of node {node} was fetched {failureCount} times and never had "
+                        + "the hash that the node gave. Check the disks of both nodes.");
             }
         }
     }
 
-    private long MaxBytes(long fetched) => options.MaxBytes?.Invoke(fetched) ?? (fetched + FreeSpace.BytesAvailable(paths.Root));
+    private long GetMaxBytes(long fetchedBytes) =>
+        options.GetMaxSnapshotBytes?.Invoke(fetchedBytes) ?? (fetchedBytes + FreeSpace.BytesAvailable(paths.Root));
 
-    private void ThrowIfTooLarge(SnapshotManifest manifest, long fetched)
+    private void ThrowIfTooLarge(SnapshotManifest manifest, long fetchedBytes)
     {
-        if (manifest.Bytes > MaxBytes(fetched))
-            throw TooLarge(manifest);
+        if (manifest.Bytes > GetMaxBytes(fetchedBytes))
+            throw TooLargeError(manifest);
     }
 
     // The text leaves out the free space, because each new text is logged.
-    private IOException TooLarge(SnapshotManifest? manifest, Exception? cause = null) => new(
-        $"Group {group}: a snapshot{(manifest is null ? "" : $" of {manifest.Bytes >> 20} MiB")} does not fit on {options.Disks}. "
-            + "Free disk space, or make the table smaller.",
+    private IOException TooLargeError(SnapshotManifest? manifest, Exception? cause = null) => new(
+        $"Group {group}: a snapshot{(manifest is null ? "" : $" of {manifest.Bytes >> 20} MiB")} does not fit on "
+            + $"{options.DiskDescription}. Free disk space, or make the table smaller.",
         cause);
 
     /// <summary>
     /// Adds the chunks that a file still lacks to the list. An empty or fully downloaded file gets one zero-length chunk, so that it is
     /// still verified.
     /// </summary>
-    private void AddMissing(SnapshotFile file, int number, List<SnapshotChunk> missing)
+    private void AddMissingChunks(SnapshotFile file, int fileIndex, List<SnapshotChunk> missing)
     {
-        long here = _files.PartBytes(file);
-        long offset = here > file.Bytes ? 0 : here;
+        long localBytes = _files.GetDownloadedBytes(file);
+        long offset = localBytes > file.Bytes ? 0 : localBytes;
         do
         {
-            int count = (int)Math.Min(options.ChunkBytes, file.Bytes - offset);
-            missing.Add(new SnapshotChunk(number, offset, count));
+            int count = (int)Math.Min(options.MaxChunkBytes, file.Bytes - offset);
+            missing.Add(new SnapshotChunk(fileIndex, offset, count));
             offset += count;
         }
         while (offset < file.Bytes);
@@ -192,25 +198,25 @@ internal sealed partial class SnapshotFetch(
 
     /// <summary>Fetches and writes the chunks, and verifies each file's hash after its last chunk.</summary>
     /// <returns>The names of files with a wrong hash. A null item means that the serving node has deleted the snapshot.</returns>
-    private async IAsyncEnumerable<string?> WriteAsync(
-        SnapshotCalls calls, SnapshotManifest manifest, List<SnapshotChunk> chunks,
+    private async IAsyncEnumerable<string?> DownloadChunksAsync(
+        SnapshotRpcClient client, SnapshotManifest manifest, List<SnapshotChunk> chunks,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        IAsyncEnumerator<ReadOnlyMemory<byte>?> replies = calls
+        IAsyncEnumerator<ReadOnlyMemory<byte>?> replies = client
             .ReadAsync(manifest.Id, chunks.Where(chunk => chunk.Count > 0), cancellationToken)
             .GetAsyncEnumerator(cancellationToken);
         SafeFileHandle? part = null;
-        long fetched = manifest.Bytes - chunks.Sum(static chunk => (long)chunk.Count);
+        long fetchedBytes = manifest.Bytes - chunks.Sum(static chunk => (long)chunk.Count);
         try
         {
             foreach (SnapshotChunk chunk in chunks)
             {
                 // Other tables and programs use the disk meanwhile.
-                ThrowIfTooLarge(manifest, fetched);
-                fetched += chunk.Count;
+                ThrowIfTooLarge(manifest, fetchedBytes);
+                fetchedBytes += chunk.Count;
                 SnapshotFile file = manifest.Files[chunk.File];
-                part ??= _files.OpenPart(file, chunk.Offset);
-                for (int done = 0; done < chunk.Count;)
+                part ??= _files.OpenPartialFile(file, chunk.Offset);
+                for (int written = 0; written < chunk.Count;)
                 {
                     await replies.MoveNextAsync().ConfigureAwait(false);
                     if (replies.Current is not { } bytes)
@@ -219,15 +225,15 @@ internal sealed partial class SnapshotFetch(
                         yield break;
                     }
 
-                    await RandomAccess.WriteAsync(part, bytes, chunk.Offset + done, cancellationToken).ConfigureAwait(false);
-                    done += bytes.Length;
+                    await RandomAccess.WriteAsync(part, bytes, chunk.Offset + written, cancellationToken).ConfigureAwait(false);
+                    written += bytes.Length;
                 }
 
                 if (chunk.Offset + chunk.Count < file.Bytes)
                     continue;
                 part.Dispose();
                 part = null;
-                if (!await Task.Run(() => _files.Complete(file, cancellationToken), cancellationToken).ConfigureAwait(false))
+                if (!await Task.Run(() => _files.TryComplete(file, cancellationToken), cancellationToken).ConfigureAwait(false))
                     yield return file.Name;
             }
         }
@@ -241,11 +247,11 @@ internal sealed partial class SnapshotFetch(
     /// <summary>
     /// Tells the serving node that the snapshot is no longer needed. If this call fails, that node deletes the snapshot after a timeout.
     /// </summary>
-    private async Task CloseAsync(SnapshotCalls calls, Guid id, CancellationToken cancellationToken)
+    private async Task CloseAsync(SnapshotRpcClient client, Guid id, CancellationToken cancellationToken)
     {
         try
         {
-            await calls.CloseAsync(id, cancellationToken).ConfigureAwait(false);
+            await client.CloseAsync(id, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is IOException or TimeoutException or InvalidDataException)
         {

@@ -3,16 +3,16 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>Options for fetching snapshots.</summary>
 internal sealed record SnapshotFetchOptions
 {
-    /// <summary>The maximum number of bytes to request per read, from 1 to <see cref="SnapshotReadRequest.MaxCount"/>.</summary>
-    public int ChunkBytes { get; init; } = SnapshotReadRequest.MaxCount;
+    /// <summary>The maximum number of bytes to request per read, from 1 to <see cref="SnapshotReadRequest.MaxReadBytes"/>.</summary>
+    public int MaxChunkBytes { get; init; } = SnapshotReadRequest.MaxReadBytes;
 
     /// <summary>The maximum number of concurrent reads. Only small reads reach it, because their total size is limited too.</summary>
-    public int ReadsInFlight { get; init; } = 16;
+    public int MaxReadsInFlight { get; init; } = 16;
 
     /// <summary>
     /// Whether a <see cref="Transport.TransferWindow"/> sizes the reads. False if the delay of a read says nothing about a link.
     /// </summary>
-    public bool IsPaced { get; init; } = true;
+    public bool UsesTransferWindow { get; init; } = true;
 
     /// <summary>
     /// How long to wait for the next reply. A reply can be slow if the serving node is rate-limited or is still creating the snapshot. A
@@ -21,20 +21,20 @@ internal sealed record SnapshotFetchOptions
     public TimeSpan CallTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
     /// <summary>How many times a damaged chunk or file is downloaded again before the fetch fails.</summary>
-    public int MaxRepeats { get; init; } = 3;
+    public int MaxCorruptionRetries { get; init; } = 3;
 
     /// <summary>
     /// Given the bytes that are fetched already, returns the size of the largest snapshot that fits on the disk now. If null, a snapshot
     /// may use all free space.
     /// </summary>
-    public Func<long, long>? MaxBytes { get; init; }
+    public Func<long, long>? GetMaxSnapshotBytes { get; init; }
 
-    /// <summary>Names the disks that limit <see cref="MaxBytes"/>, for error messages.</summary>
-    public string Disks { get; init; } = "this node's disk";
+    /// <summary>Names the disks that limit <see cref="GetMaxSnapshotBytes"/>, for error messages.</summary>
+    public string DiskDescription { get; init; } = "this node's disk";
 
     /// <summary>Whether to ask for a snapshot without history if the whole one does not fit.</summary>
     public bool AcceptsCompacted { get; init; }
 
     /// <summary>Limits how many times a fetch starts over with a new snapshot because the serving node deleted the previous one.</summary>
-    public int MaxOpens { get; init; } = 3;
+    public int MaxFetchRestarts { get; init; } = 3;
 }

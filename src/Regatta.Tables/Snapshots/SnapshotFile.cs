@@ -5,25 +5,24 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>One file of a snapshot.</summary>
-/// <param name="Name">A file name without a directory; see <see cref="IsPlain"/> for the allowed characters.</param>
+/// <param name="Name">A file name without a directory; see <see cref="IsSafeName"/> for the allowed characters.</param>
 /// <param name="Hash">The 128-bit XXH3 hash of the file's content.</param>
 public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash)
 {
     internal const int MaxNameLength = 100;
     private const int HashBufferBytes = 128 << 10;
 
-    private static readonly SearchValues<char> Plain = SearchValues.Create(
+    private static readonly SearchValues<char> SafeNameChars = SearchValues.Create(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
 
     /// <summary>
     /// Whether a name is safe to use as a file name. It must contain only letters, digits, '-', '_' and '.', and must not start with a dot.
     /// All RocksDB file names qualify.
     /// </summary>
-    internal static bool IsPlain(string name) =>
-        name.Length is > 0 and <= MaxNameLength && name[0] != '.' && !name.AsSpan().ContainsAnyExcept(Plain);
+    internal static bool IsSafeName(string name) =>
+        name.Length is > 0 and <= MaxNameLength && name[0] != '.' && !name.AsSpan().ContainsAnyExcept(SafeNameChars);
 
-    /// <summary>Reads a whole file from disk, and returns its name, length and hash.</summary>
-    internal static SnapshotFile Of(string path, CancellationToken cancellationToken)
+    internal static SnapshotFile FromPath(string path, CancellationToken cancellationToken)
     {
         XxHash128 hash = new();
         byte[] buffer = ArrayPool<byte>.Shared.Rent(HashBufferBytes);

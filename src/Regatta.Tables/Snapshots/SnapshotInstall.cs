@@ -31,10 +31,10 @@ internal static class SnapshotInstall
     /// </exception>
     /// <exception cref="InvalidDataException">The snapshot's files do not have the expected applied state. Nothing was changed.</exception>
     /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
-    public static bool Run(StoredGroupState state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
+    public static bool Run(RocksGroupStorage state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
     {
-        long ahead = snapshot.Applied.Index - state.Store.Applied.Index;
-        if (replaced is null && (ahead < 0 || (ahead == 0 && state.Current.Damage is null)))
+        long entriesAhead = snapshot.Applied.Index - state.Store.Applied.Index;
+        if (replaced is null && (entriesAhead < 0 || (entriesAhead == 0 && state.Current.Damage is null)))
         {
             snapshot.Paths.Remove();
             return false;
@@ -43,17 +43,17 @@ internal static class SnapshotInstall
         if (snapshot.Applied.Epoch > state.Store.Epoch)
             replaced = replaced is null ? null : replaced with { Epoch = snapshot.Applied.Epoch.Number };
         EntryLog entries = new(log, snapshot.Group);
-        entries.OpenForSwitch();
-        UInt128 name = state.Add(snapshot.Paths.State);
-        StateSwitch next = Switch(snapshot, name) with { IsOtherHistory = replaced is not null };
-        string former = state.Directory;
+        entries.OpenForSnapshotInstall();
+        UInt128 stateId = state.AddCopy(snapshot.Paths.CompleteFiles);
+        SnapshotMetadata metadata = CreateMetadata(snapshot, stateId) with { HasDiverged = replaced is not null };
+        string oldDirectory = state.Directory;
         Task SwitchAsync()
         {
-            replaced?.Write(former);
-            return entries.SwitchAsync(next);
+            replaced?.Write(oldDirectory);
+            return entries.InstallSnapshotAsync(metadata);
         }
 
-        state.Use(name, snapshot.Applied, SwitchAsync, endsReaders: replaced is not null);
+        state.SwitchTo(stateId, snapshot.Applied, SwitchAsync, cancelReads: replaced is not null);
         snapshot.Paths.Remove();
         return true;
     }
@@ -64,15 +64,15 @@ internal static class SnapshotInstall
     /// before losing its disk, and must not vote for another node in the same term. 0 if the node has kept its votes.
     /// </param>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
-    public static async Task RunAsync(TableStates states, RaftLogStore log, FetchedSnapshot snapshot, long vote)
+    public static async Task RunAsync(TableCopyStore states, RaftLogStore log, FetchedSnapshot snapshot, long vote)
     {
         EntryLog entries = new(log, snapshot.Group);
-        entries.OpenForSwitch();
-        UInt128 name = states.Add(snapshot.Paths.State);
-        await entries.SwitchAsync(Switch(snapshot, name) with { Vote = vote }).ConfigureAwait(false);
+        entries.OpenForSnapshotInstall();
+        UInt128 stateId = states.Add(snapshot.Paths.CompleteFiles);
+        await entries.InstallSnapshotAsync(CreateMetadata(snapshot, stateId) with { Vote = vote }).ConfigureAwait(false);
         snapshot.Paths.Remove();
     }
 
-    private static StateSwitch Switch(FetchedSnapshot snapshot, UInt128 name) =>
-        new(name, snapshot.Applied.Index, snapshot.Applied.Term) { LeaderTerm = snapshot.LeaderTerm, Members = snapshot.Members };
+    private static SnapshotMetadata CreateMetadata(FetchedSnapshot snapshot, UInt128 stateId) =>
+        new(stateId, snapshot.Applied.Index, snapshot.Applied.Term) { LeaderTerm = snapshot.LeaderTerm, Members = snapshot.Members };
 }

@@ -14,12 +14,12 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
     public long Bytes => Files.Sum(file => file.Bytes);
 
     /// <summary>Builds the manifest of the closed database in the given directory. Reads every file in full to compute its hash.</summary>
-    internal static SnapshotManifest Of(Guid id, string directory, Func<long> leaderTerm, CancellationToken cancellationToken)
+    internal static SnapshotManifest FromDirectory(Guid id, string directory, Func<long> getLeaderTerm, CancellationToken cancellationToken)
     {
         AppliedState applied = TableStore.ReadFlushed(directory);
         SnapshotFile[] files = [.. Directory.EnumerateFiles(directory).Order(StringComparer.Ordinal)
-            .Select(path => SnapshotFile.Of(path, cancellationToken))];
-        return new SnapshotManifest(id, applied, leaderTerm(), files);
+            .Select(path => SnapshotFile.FromPath(path, cancellationToken))];
+        return new SnapshotManifest(id, applied, getLeaderTerm(), files);
     }
 
     /// <summary>Serializes the manifest.</summary>
@@ -51,11 +51,11 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
     /// <exception cref="InvalidDataException">A field is missing or invalid.</exception>
     internal static SnapshotManifest ReadFrom(ref SnapshotMessageReader reader)
     {
-        Guid id = reader.Guid();
+        Guid id = reader.ReadGuid();
         AppliedState applied = new(
-            reader.Natural("the index"), reader.Natural("the term"), reader.Natural("the revision"),
-            new Incarnation(reader.Guid(), reader.Natural("the incarnation")), new ChainHash(reader.UInt128()));
-        long leaderTerm = reader.Natural("the leader's term");
+            reader.ReadNonNegative("the index"), reader.ReadNonNegative("the term"), reader.ReadNonNegative("the revision"),
+            new Incarnation(reader.ReadGuid(), reader.ReadNonNegative("the incarnation")), new ChainHash(reader.ReadUInt128()));
+        long leaderTerm = reader.ReadNonNegative("the leader's term");
         if (leaderTerm < applied.Term)
             throw reader.Malformed($"the leader's term {leaderTerm} is lower than the state's, {applied.Term}");
         return new SnapshotManifest(id, applied, leaderTerm, ReadFiles(ref reader));
@@ -63,7 +63,7 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
 
     private static List<SnapshotFile> ReadFiles(ref SnapshotMessageReader reader)
     {
-        int count = reader.SmallNatural("the number of files");
+        int count = reader.ReadNonNegative32("the number of files");
         if (count == 0)
             throw reader.Malformed("it has no files");
         List<SnapshotFile> files = [];
@@ -71,8 +71,8 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
         long total = 0;
         for (int i = 0; i < count; i++)
         {
-            SnapshotFile file = new(reader.Text(), reader.Natural("a file's length"), reader.UInt128());
-            if (!SnapshotFile.IsPlain(file.Name))
+            SnapshotFile file = new(reader.ReadString(), reader.ReadNonNegative("a file's length"), reader.ReadUInt128());
+            if (!SnapshotFile.IsSafeName(file.Name))
                 throw reader.Malformed($"'{file.Name}' is not a plain file name");
             if (!names.Add(file.Name))
                 throw reader.Malformed($"file '{file.Name}' is there twice");

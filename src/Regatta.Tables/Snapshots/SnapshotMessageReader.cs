@@ -10,7 +10,7 @@ namespace Regatta.Tables.Snapshots;
 internal ref struct SnapshotMessageReader
 {
     private readonly ReadOnlySpan<byte> _message;
-    private readonly string _name;
+    private readonly string _messageName;
     private int _position;
 
     /// <param name="name">What to call the message in errors, such as "A request to open a snapshot".</param>
@@ -18,45 +18,44 @@ internal ref struct SnapshotMessageReader
     public SnapshotMessageReader(ReadOnlySpan<byte> message, string name, byte format)
     {
         _message = message;
-        _name = name;
-        byte found = Byte();
-        if (found != format)
-            throw Malformed($"format {found} is not known to this version");
+        _messageName = name;
+        byte actual = ReadByte();
+        if (actual != format)
+            throw Malformed($"format {actual} is not known to this version");
     }
 
     public readonly int Remaining => _message.Length - _position;
 
-    public byte Byte() => Fixed(1)[0];
+    public byte ReadByte() => ReadBytes(1)[0];
 
-    public int Int32() => BinaryPrimitives.ReadInt32LittleEndian(Fixed(sizeof(int)));
+    public int ReadInt32() => BinaryPrimitives.ReadInt32LittleEndian(ReadBytes(sizeof(int)));
 
-    public long Int64() => BinaryPrimitives.ReadInt64LittleEndian(Fixed(sizeof(long)));
+    public long ReadInt64() => BinaryPrimitives.ReadInt64LittleEndian(ReadBytes(sizeof(long)));
 
-    public ulong UInt64() => BinaryPrimitives.ReadUInt64LittleEndian(Fixed(sizeof(ulong)));
+    public ulong ReadUInt64() => BinaryPrimitives.ReadUInt64LittleEndian(ReadBytes(sizeof(ulong)));
 
-    public UInt128 UInt128() => BinaryPrimitives.ReadUInt128LittleEndian(Fixed(16));
+    public UInt128 ReadUInt128() => BinaryPrimitives.ReadUInt128LittleEndian(ReadBytes(16));
 
     /// <summary>Reads a GUID in big-endian byte order, which matches its text form.</summary>
-    public Guid Guid() => new(Fixed(16), bigEndian: true);
+    public Guid ReadGuid() => new(ReadBytes(16), bigEndian: true);
 
-    /// <summary>Reads an index, term, count or length, and throws if it is negative.</summary>
-    public long Natural(string what) => Int64() is >= 0 and var value ? value : throw Malformed($"{what} is negative");
+    public long ReadNonNegative(string name) => ReadInt64() is >= 0 and var value ? value : throw Malformed($"{name} is negative");
 
-    public int SmallNatural(string what) => Int32() is >= 0 and var value ? value : throw Malformed($"{what} is negative");
+    public int ReadNonNegative32(string name) => ReadInt32() is >= 0 and var value ? value : throw Malformed($"{name} is negative");
 
     /// <summary>Reads an ASCII string with a one-byte length prefix.</summary>
-    public string Text() => Encoding.ASCII.GetString(Fixed(Byte()));
+    public string ReadString() => Encoding.ASCII.GetString(ReadBytes(ReadByte()));
 
-    public readonly void End()
+    public readonly void ExpectEnd()
     {
         if (Remaining > 0)
             throw Malformed($"{Remaining} bytes follow where it should end");
     }
 
-    public readonly InvalidDataException Malformed(string fault) =>
-        new($"{_name} is malformed: {fault} (before byte {_position} of {_message.Length}).");
+    public readonly InvalidDataException Malformed(string reason) =>
+        new($"{_messageName} is malformed: {reason} (before byte {_position} of {_message.Length}).");
 
-    private ReadOnlySpan<byte> Fixed(int length)
+    private ReadOnlySpan<byte> ReadBytes(int length)
     {
         if (length > Remaining)
             throw Malformed($"{length} more bytes are expected and {Remaining} are left");

@@ -8,42 +8,42 @@ namespace Regatta.Tables.Snapshots;
 /// <remarks>
 /// Layout: <c>[format u8 = 1][least index i64][least revision i64][staged u128]</c>, then <c>[max bytes i64]</c> for a compacted snapshot.
 /// </remarks>
-/// <param name="LeastIndex">The minimum log index of the snapshot.</param>
-/// <param name="LeastRevision">
+/// <param name="MinIndex">The minimum log index of the snapshot.</param>
+/// <param name="MinRevision">
 /// The minimum revision of the snapshot. Other sites use this instead of the index, because Raft indexes differ between sites.
 /// </param>
-/// <param name="Staged">
+/// <param name="StagedHash">
 /// 0 to request the table's current state. Otherwise, the hash of a snapshot that the node has received from another site but not installed
-/// yet, or <see cref="Compacted"/>.
+/// yet, or <see cref="CompactedSentinelHash"/>.
 /// </param>
-internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastRevision = 0, UInt128 Staged = default)
+internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevision = 0, UInt128 StagedHash = default)
 {
     private const byte Format = 1;
-    private const int RevisionAt = 1 + sizeof(long);
-    private const int StagedAt = RevisionAt + sizeof(long);
+    private const int RevisionOffset = 1 + sizeof(long);
+    private const int StagedHashOffset = RevisionOffset + sizeof(long);
 
     /// <summary>Selects the table's current state without its history and deleted keys. 1.0.0-rc.1 refuses such a request.</summary>
-    public static UInt128 Compacted => UInt128.MaxValue - 1;
+    public static UInt128 CompactedSentinelHash => UInt128.MaxValue - 1;
 
-    public bool IsCompacted => Staged == Compacted;
+    public bool IsCompacted => StagedHash == CompactedSentinelHash;
 
     /// <summary>The largest compacted snapshot that the caller can store.</summary>
     public long MaxBytes { get; init; }
 
-    public bool IsMetBy(AppliedState state) => state.Index >= LeastIndex && state.Revision >= LeastRevision;
+    public bool IsMetBy(AppliedState state) => state.Index >= MinIndex && state.Revision >= MinRevision;
 
     public bool IsMetBy(SnapshotManifest manifest) =>
-        IsMetBy(manifest.Applied) && (Staged == 0 || IsCompacted || Staged == StagedSnapshot.HashOf(manifest));
+        IsMetBy(manifest.Applied) && (StagedHash == 0 || IsCompacted || StagedHash == StagedSnapshotHash.ComputeHash(manifest));
 
     public byte[] Encode()
     {
-        byte[] message = new byte[StagedAt + 16 + (IsCompacted ? sizeof(long) : 0)];
+        byte[] message = new byte[StagedHashOffset + 16 + (IsCompacted ? sizeof(long) : 0)];
         message[0] = Format;
-        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(1), LeastIndex);
-        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(RevisionAt), LeastRevision);
-        BinaryPrimitives.WriteUInt128LittleEndian(message.AsSpan(StagedAt), Staged);
+        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(1), MinIndex);
+        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(RevisionOffset), MinRevision);
+        BinaryPrimitives.WriteUInt128LittleEndian(message.AsSpan(StagedHashOffset), StagedHash);
         if (IsCompacted)
-            BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(StagedAt + 16), MaxBytes);
+            BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(StagedHashOffset + 16), MaxBytes);
         return message;
     }
 
@@ -51,10 +51,11 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
     public static SnapshotOpenRequest Decode(ReadOnlySpan<byte> message)
     {
         SnapshotMessageReader reader = new(message, "A request to open a snapshot", Format);
-        SnapshotOpenRequest request = new(reader.Natural("the least index"), reader.Natural("the least revision"), reader.UInt128());
+        SnapshotOpenRequest request =
+            new(reader.ReadNonNegative("the least index"), reader.ReadNonNegative("the least revision"), reader.ReadUInt128());
         if (request.IsCompacted)
-            request = request with { MaxBytes = reader.Natural("the largest size") };
-        reader.End();
+            request = request with { MaxBytes = reader.ReadNonNegative("the largest size") };
+        reader.ExpectEnd();
         return request;
     }
 }
@@ -83,8 +84,8 @@ internal enum SnapshotOpenStatus : byte
 internal readonly record struct SnapshotOpenReply(SnapshotOpenStatus Status, SnapshotManifest? Manifest)
 {
     private const byte Format = 2;
-    private const int HashAt = 1;
-    private const int HashedAt = HashAt + sizeof(ulong);
+    private const int HashOffset = 1;
+    private const int BodyOffset = HashOffset + sizeof(ulong);
 
     public byte[] Encode()
     {
@@ -95,7 +96,7 @@ internal readonly record struct SnapshotOpenReply(SnapshotOpenStatus Status, Sna
         writer.Write((byte)Status);
         Manifest?.WriteTo(writer);
         byte[] message = stream.ToArray();
-        BinaryPrimitives.WriteUInt64LittleEndian(message.AsSpan(HashAt), XxHash3.HashToUInt64(message.AsSpan(HashedAt)));
+        BinaryPrimitives.WriteUInt64LittleEndian(message.AsSpan(HashOffset), XxHash3.HashToUInt64(message.AsSpan(BodyOffset)));
         return message;
     }
 
@@ -103,13 +104,13 @@ internal readonly record struct SnapshotOpenReply(SnapshotOpenStatus Status, Sna
     public static SnapshotOpenReply Decode(ReadOnlySpan<byte> message)
     {
         SnapshotMessageReader reader = new(message, "The reply to a request for a snapshot", Format);
-        if (reader.UInt64() != XxHash3.HashToUInt64(message[HashedAt..]))
+        if (reader.ReadUInt64() != XxHash3.HashToUInt64(message[BodyOffset..]))
             throw reader.Malformed("its checksum does not match");
-        SnapshotOpenStatus status = (SnapshotOpenStatus)reader.Byte();
+        SnapshotOpenStatus status = (SnapshotOpenStatus)reader.ReadByte();
         if (status is not (SnapshotOpenStatus.Ready or SnapshotOpenStatus.Busy or SnapshotOpenStatus.Behind))
             throw reader.Malformed($"status {(byte)status} is not known to this version");
         SnapshotManifest? manifest = status == SnapshotOpenStatus.Ready ? SnapshotManifest.ReadFrom(ref reader) : null;
-        reader.End();
+        reader.ExpectEnd();
         return new SnapshotOpenReply(status, manifest);
     }
 }

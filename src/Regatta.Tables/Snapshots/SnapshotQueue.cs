@@ -10,61 +10,61 @@ internal sealed class SnapshotQueue(TimeProvider time)
     /// How long a table keeps its place in the queue when no site is waiting for its snapshot any more. A site that retries within this
     /// time need not start at the back. Other tables can move ahead in the meantime.
     /// </summary>
-    private static readonly TimeSpan Kept = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan IdleTicketTtl = TimeSpan.FromMinutes(1);
 
-    private readonly List<Place> _places = [];
-    private TaskCompletionSource _moved = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly List<QueueTicket> _tickets = [];
+    private TaskCompletionSource _changed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <summary>
     /// Completes when the queue advances or a snapshot is deleted. Read this before trying to open a snapshot, so that no wake-up is
     /// missed.
     /// </summary>
-    public Task Moved => Volatile.Read(ref _moved).Task;
+    public Task Changed => Volatile.Read(ref _changed).Task;
 
-    public void Move() => Interlocked.Exchange(ref _moved, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
+    public void NotifyChanged() => Interlocked.Exchange(ref _changed, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
 
-    public Place Enter(long group)
+    public QueueTicket Enter(long group)
     {
-        lock (_places)
+        lock (_tickets)
         {
-            _places.RemoveAll(place => place.Waiters == 0 && (place.IsServed || time.GetElapsedTime(place.LeftAt) > Kept));
-            if (_places.Find(place => place.Group == group && !place.IsServed) is not { } own)
-                _places.Add(own = new Place(group));
-            own.Waiters++;
-            return own;
+            _tickets.RemoveAll(
+                other => other.WaiterCount == 0 && (other.IsServed || time.GetElapsedTime(other.LastWaiterLeftAt) > IdleTicketTtl));
+            if (_tickets.Find(other => other.Group == group && !other.IsServed) is not { } ticket)
+                _tickets.Add(ticket = new QueueTicket(group));
+            ticket.WaiterCount++;
+            return ticket;
         }
     }
 
-    /// <summary>Returns the number of tables that are waiting ahead of the given place in the queue.</summary>
-    public int Before(Place own)
+    public int CountAhead(QueueTicket ticket)
     {
-        lock (_places)
-            return _places.TakeWhile(place => place != own).Count(static place => place is { Waiters: > 0, IsServed: false });
+        lock (_tickets)
+            return _tickets.TakeWhile(other => other != ticket).Count(static other => other is { WaiterCount: > 0, IsServed: false });
     }
 
     /// <summary>Records that a table has got its snapshot. Later requests for the table go to the end of the queue.</summary>
-    public void Serve(Place own)
+    public void MarkServed(QueueTicket ticket)
     {
-        lock (_places)
-            own.IsServed = true;
-        Move();
+        lock (_tickets)
+            ticket.IsServed = true;
+        NotifyChanged();
     }
 
-    public void Leave(Place own)
+    public void Leave(QueueTicket ticket)
     {
-        lock (_places)
-            (own.Waiters, own.LeftAt) = (own.Waiters - 1, time.GetTimestamp());
-        Move();
+        lock (_tickets)
+            (ticket.WaiterCount, ticket.LastWaiterLeftAt) = (ticket.WaiterCount - 1, time.GetTimestamp());
+        NotifyChanged();
     }
 
     /// <summary>A table's place in the queue. Guarded by the queue's lock.</summary>
-    internal sealed class Place(long group)
+    internal sealed class QueueTicket(long group)
     {
         public long Group => group;
 
-        public int Waiters { get; set; }
+        public int WaiterCount { get; set; }
 
-        public long LeftAt { get; set; }
+        public long LastWaiterLeftAt { get; set; }
 
         public bool IsServed { get; set; }
     }

@@ -6,24 +6,24 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>The request for a byte range of one file of a snapshot.</summary>
 /// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes][file i32][offset i64][count i32]</c>.</remarks>
 /// <param name="File">Index in the manifest, from 0.</param>
-/// <param name="Count">Number of bytes, 1 to <see cref="MaxCount"/>; the range must be within the file.</param>
+/// <param name="Count">Number of bytes, 1 to <see cref="MaxReadBytes"/>; the range must be within the file.</param>
 internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offset, int Count)
 {
-    public const int MaxCount = 1 << 20;
+    public const int MaxReadBytes = 1 << 20;
 
     private const byte Format = 1;
-    private const int FileAt = 1 + 16;
-    private const int OffsetAt = FileAt + sizeof(int);
-    private const int CountAt = OffsetAt + sizeof(long);
+    private const int FileFieldPosition = 1 + 16;
+    private const int OffsetFieldPosition = FileFieldPosition + sizeof(int);
+    private const int CountFieldPosition = OffsetFieldPosition + sizeof(long);
 
     public byte[] Encode()
     {
-        byte[] message = new byte[CountAt + sizeof(int)];
+        byte[] message = new byte[CountFieldPosition + sizeof(int)];
         message[0] = Format;
         Id.TryWriteBytes(message.AsSpan(1), bigEndian: true, out _);
-        BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(FileAt), File);
-        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(OffsetAt), Offset);
-        BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(CountAt), Count);
+        BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(FileFieldPosition), File);
+        BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(OffsetFieldPosition), Offset);
+        BinaryPrimitives.WriteInt32LittleEndian(message.AsSpan(CountFieldPosition), Count);
         return message;
     }
 
@@ -32,10 +32,11 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
     {
         SnapshotMessageReader reader = new(message, "A request to read from a snapshot", Format);
         SnapshotReadRequest request = new(
-            reader.Guid(), reader.SmallNatural("the file's number"), reader.Natural("the offset"), reader.SmallNatural("the count"));
-        reader.End();
-        if (request.Count is 0 or > MaxCount)
-            throw reader.Malformed($"{request.Count} bytes are asked for; it may be 1 to {MaxCount}");
+            reader.ReadGuid(), reader.ReadNonNegative32("the file's number"), reader.ReadNonNegative("the offset"),
+            reader.ReadNonNegative32("the count"));
+        reader.ExpectEnd();
+        if (request.Count is 0 or > MaxReadBytes)
+            throw reader.Malformed($"{request.Count} bytes are asked for; it may be 1 to {MaxReadBytes}");
         return request;
     }
 }
@@ -48,47 +49,49 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
 internal static class SnapshotReadReply
 {
     private const byte Format = 1;
-    private const byte Data = 1;
+    private const byte DataStatus = 1;
     private const byte GoneStatus = 2;
-    private const int HashAt = 2;
-    private const int BytesAt = HashAt + sizeof(ulong);
+    private const int HashOffset = 2;
+    private const int PayloadOffset = HashOffset + sizeof(ulong);
 
     public static byte[] Gone => [Format, GoneStatus];
 
     public static bool IsGone(ReadOnlySpan<byte> message) => message is [Format, GoneStatus];
 
-    /// <summary>Allocates a reply. The caller fills <see cref="Bytes"/>, then calls <c>Seal</c> to add the checksum.</summary>
-    public static byte[] New(int count)
+    /// <summary>
+    /// Allocates a reply. The caller fills <see cref="GetPayload"/>, then calls <c>WriteChecksum</c> to add the checksum.
+    /// </summary>
+    public static byte[] Allocate(int count)
     {
-        byte[] message = GC.AllocateUninitializedArray<byte>(BytesAt + count);
+        byte[] message = GC.AllocateUninitializedArray<byte>(PayloadOffset + count);
         message[0] = Format;
-        message[1] = Data;
+        message[1] = DataStatus;
         return message;
     }
 
-    public static Memory<byte> Bytes(byte[] message) => message.AsMemory(BytesAt);
+    public static Memory<byte> GetPayload(byte[] message) => message.AsMemory(PayloadOffset);
 
-    public static void Seal(byte[] message) =>
-        BinaryPrimitives.WriteUInt64LittleEndian(message.AsSpan(HashAt), XxHash3.HashToUInt64(message.AsSpan(BytesAt)));
+    public static void WriteChecksum(byte[] message) =>
+        BinaryPrimitives.WriteUInt64LittleEndian(message.AsSpan(HashOffset), XxHash3.HashToUInt64(message.AsSpan(PayloadOffset)));
 
     /// <returns>The requested bytes as a slice of the message, or null if the snapshot was deleted.</returns>
     /// <exception cref="InvalidDataException">The message is malformed or damaged.</exception>
     public static ReadOnlyMemory<byte>? Decode(ReadOnlyMemory<byte> message, int count)
     {
         SnapshotMessageReader reader = new(message.Span, "The reply to a request to read from a snapshot", Format);
-        byte status = reader.Byte();
+        byte status = reader.ReadByte();
         if (status == GoneStatus)
         {
-            reader.End();
+            reader.ExpectEnd();
             return null;
         }
 
-        if (status != Data)
+        if (status != DataStatus)
             throw reader.Malformed($"status {status} is not known to this version");
-        ulong hash = reader.UInt64();
+        ulong hash = reader.ReadUInt64();
         if (reader.Remaining != count)
             throw reader.Malformed($"it has {reader.Remaining} bytes, and {count} were asked for");
-        ReadOnlyMemory<byte> bytes = message[BytesAt..];
+        ReadOnlyMemory<byte> bytes = message[PayloadOffset..];
         return XxHash3.HashToUInt64(bytes.Span) == hash ? bytes : throw reader.Malformed("its checksum does not match");
     }
 }

@@ -8,8 +8,8 @@ internal sealed partial class SnapshotSource
     private async Task<byte[]> OpenAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
         byte[]? reply = await (node < 0
-            ? OpenInTurnAsync(node, group, request, cancellationToken)
-            : TryOpenAsync(node, group, request, place: null, cancellationToken)).ConfigureAwait(false);
+            ? OpenQueuedAsync(node, group, request, cancellationToken)
+            : TryOpenAsync(node, group, request, ticket: null, cancellationToken)).ConfigureAwait(false);
         return reply ?? new SnapshotOpenReply(SnapshotOpenStatus.Busy, null).Encode();
     }
 
@@ -17,41 +17,47 @@ internal sealed partial class SnapshotSource
     /// Opens a snapshot for another site, in first-come, first-served order. If hundreds of sites simply retried at random, some would
     /// starve.
     /// </summary>
-    private async Task<byte[]?> OpenInTurnAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
+    private async Task<byte[]?> OpenQueuedAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(options.QueueTimeout, time, cancellationToken, _stopping.Token);
-        SnapshotQueue.Place place = _queue.Enter(group);
+        using TimeLimit timeout = new(options.QueueTimeout, time, cancellationToken, _stopping.Token);
+        SnapshotQueue.QueueTicket ticket = _queue.Enter(group);
         try
         {
-            while (!limit.Token.IsCancellationRequested)
+            while (!timeout.Token.IsCancellationRequested)
             {
-                Task moved = _queue.Moved;
-                if (await TryOpenAsync(node, group, request, place, cancellationToken).ConfigureAwait(false) is { } reply)
+                Task queueChanged = _queue.Changed;
+                if (await TryOpenAsync(node, group, request, ticket, cancellationToken).ConfigureAwait(false) is { } reply)
                     return reply;
-                await moved.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await queueChanged.WaitAsync(timeout.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
 
             return null;
         }
         finally
         {
-            _queue.Leave(place);
+            _queue.Leave(ticket);
         }
     }
 
     /// <returns>The encoded reply, or null if the limit on open snapshots is reached.</returns>
     private async Task<byte[]?> TryOpenAsync(
-        long node, long group, SnapshotOpenRequest request, SnapshotQueue.Place? place, CancellationToken cancellationToken)
+        long node, long group, SnapshotOpenRequest request, SnapshotQueue.QueueTicket? ticket, CancellationToken cancellationToken)
     {
-        SnapshotOrigin origin = find(group, request.Staged)
-            ?? throw new InvalidOperationException(request.Staged == 0
+        SnapshotCallbacks origin = findOrigin(group, request.StagedHash)
+            ?? throw new InvalidOperationException(request.StagedHash == 0
                 ? $"Group {group} is not on this node."
-                : $"Group {group} has no staged snapshot {request.Staged:x} on this node.");
-        if (!request.IsMetBy(origin.Applied())
+                : $"Group {group} has no staged snapshot {request.StagedHash:x} on this node.");
+        if (!request.IsMetBy(origin.GetApplied())
             || (origin.FitsAsync is { } fits && !await fits(request.MaxBytes, cancellationToken).ConfigureAwait(false)))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
-        SnapshotReader reader =
-            node switch { < 0 => SnapshotReader.OtherSite, < FirstBackupReader => SnapshotReader.Node, _ => SnapshotReader.Backup };
+        SnapshotClientKind kind =
+            node switch
+            {
+                < 0 => SnapshotClientKind.OtherSite,
+                < FirstBackupClientId => SnapshotClientKind.Node,
+                _ =>
+                SnapshotClientKind.Backup
+            };
         while (true)
         {
             ServedSnapshot? snapshot;
@@ -61,22 +67,22 @@ internal sealed partial class SnapshotSource
             {
                 if (_stopping.IsCancellationRequested)
                     throw new TableClosedException("The node is stopping.");
-                int before = place is null ? 0 : _queue.Before(place);
-                snapshot = Shareable(group, request, isFull: !HasRoom(reader, group, before));
+                int aheadCount = ticket is null ? 0 : _queue.CountAhead(ticket);
+                snapshot = FindReusable(group, request, isFull: !HasCapacity(kind, group, aheadCount));
                 // Release this table's other snapshots for the requesting node. It is asking for a new one, so it no longer reads them.
-                Leave(node, group, request.Staged, snapshot, unused);
-                if (snapshot is null && HasRoom(reader, group, before))
+                Release(node, group, request.StagedHash, snapshot, unused);
+                if (snapshot is null && HasCapacity(kind, group, aheadCount))
                 {
-                    snapshot = Begin(group, request.Staged, origin, reader);
+                    snapshot = StartCreating(group, request.StagedHash, origin, kind);
                     isNew = true;
                 }
 
                 if (snapshot is not null)
                 {
-                    snapshot.Users.Add(node);
-                    snapshot.UsedAt = time.GetTimestamp();
-                    if (place is not null)
-                        _queue.Serve(place);
+                    snapshot.ClientIds.Add(node);
+                    snapshot.LastUsedAt = time.GetTimestamp();
+                    if (ticket is not null)
+                        _queue.MarkServed(ticket);
                 }
             }
 
@@ -84,10 +90,10 @@ internal sealed partial class SnapshotSource
             if (snapshot is null)
                 return null;
             // If this request times out, the snapshot is still created, and the caller's next request reuses it.
-            SnapshotManifest manifest = await snapshot.Making.WaitAsync(cancellationToken).ConfigureAwait(false);
+            SnapshotManifest manifest = await snapshot.CreationTask.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (request.IsMetBy(manifest.Applied))
                 return new SnapshotOpenReply(
-                    SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, origin.Term()) }).Encode();
+                    SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, origin.GetTerm()) }).Encode();
             if (isNew)
                 throw new InvalidOperationException(
                     $"Group {group}: the checkpoint holds {manifest.Applied}, which is older than the state that it was taken from.");
@@ -95,51 +101,53 @@ internal sealed partial class SnapshotSource
     }
 
     /// <summary>
-    /// Finds a snapshot to reuse: one that meets the request or is still being created. A snapshot older than ShareAge is reused only if
+    /// Finds a snapshot to reuse: one that meets the request or is still being created. A snapshot older than MaxReuseAge is reused only if
     /// the limit on open snapshots is reached.
     /// </summary>
-    private ServedSnapshot? Shareable(long group, SnapshotOpenRequest least, bool isFull) =>
-        _open.Values.Where(snapshot => snapshot.Group == group && snapshot.Staged == least.Staged).FirstOrDefault(snapshot =>
-            snapshot.Manifest is not { } manifest
-            || (least.IsMetBy(manifest.Applied) && (isFull || time.GetElapsedTime(snapshot.MadeAt) < options.ShareAge)));
+    private ServedSnapshot? FindReusable(long group, SnapshotOpenRequest request, bool isFull) =>
+        _openSnapshots.Values.Where(snapshot => snapshot.Group == group && snapshot.StagedHash == request.StagedHash)
+            .FirstOrDefault(snapshot =>
+                snapshot.Manifest is not { } manifest
+                || (request.IsMetBy(manifest.Applied) && (isFull || time.GetElapsedTime(snapshot.ReadyAt) < options.MaxReuseAge)));
 
-    /// <param name="before">The number of tables that are waiting ahead of this one.</param>
-    private bool HasRoom(SnapshotReader reader, long group, int before)
+    /// <param name="aheadCount">The number of tables that are waiting ahead of this one.</param>
+    private bool HasCapacity(SnapshotClientKind kind, long group, int aheadCount)
     {
-        int max = reader == SnapshotReader.Backup ? options.MaxOpenForBackups : options.MaxOpen;
-        return _open.Values.Count(snapshot => snapshot.Reader == reader && !IsSlow(snapshot)) + before < max
-            && _open.Values.Count(snapshot => snapshot.Reader == reader && snapshot.Group == group) < max;
+        int max = kind == SnapshotClientKind.Backup ? options.MaxOpenForBackups : options.MaxOpen;
+        return _openSnapshots.Values.Count(snapshot => snapshot.ClientKind == kind && !IsSlowDownload(snapshot)) + aheadCount < max
+            && _openSnapshots.Values.Count(snapshot => snapshot.ClientKind == kind && snapshot.Group == group) < max;
     }
 
-    private bool IsSlow(ServedSnapshot snapshot) => snapshot is { Reader: SnapshotReader.OtherSite, Manifest: not null }
-        && time.GetElapsedTime(snapshot.MadeAt) >= options.TurnDuration;
+    private bool IsSlowDownload(ServedSnapshot snapshot) => snapshot is { ClientKind: SnapshotClientKind.OtherSite, Manifest: not null }
+        && time.GetElapsedTime(snapshot.ReadyAt) >= options.SlowDownloadThreshold;
 
-    private void Leave(long node, long group, UInt128 staged, ServedSnapshot? except, List<ServedSnapshot> unused)
+    private void Release(long node, long group, UInt128 stagedHash, ServedSnapshot? except, List<ServedSnapshot> unused)
     {
-        foreach (ServedSnapshot snapshot in _open.Values.Where(open => open.Group == group && open.Staged == staged && open != except)
+        foreach (ServedSnapshot snapshot in
+            _openSnapshots.Values.Where(open => open.Group == group && open.StagedHash == stagedHash && open != except)
             .ToList())
-            Leave(node, snapshot, unused);
+            Release(node, snapshot, unused);
     }
 
-    private ServedSnapshot Begin(long group, UInt128 staged, SnapshotOrigin origin, SnapshotReader reader)
+    private ServedSnapshot StartCreating(long group, UInt128 stagedHash, SnapshotCallbacks origin, SnapshotClientKind kind)
     {
         Guid id = Guid.NewGuid();
-        ServedSnapshot snapshot = new(id, group, staged, Path.Combine(scratch, $"snapshot-{id:N}")) { Reader = reader };
-        _open.Add(id, snapshot);
-        CancellationToken stop = _stopping.Token;
-        snapshot.Making = Task.Run(() => Make(snapshot, origin, stop), CancellationToken.None);
+        ServedSnapshot snapshot = new(id, group, stagedHash, Path.Combine(scratchPath, $"snapshot-{id:N}")) { ClientKind = kind };
+        _openSnapshots.Add(id, snapshot);
+        CancellationToken stopping = _stopping.Token;
+        snapshot.CreationTask = Task.Run(() => Create(snapshot, origin, stopping), CancellationToken.None);
         return snapshot;
     }
 
-    private SnapshotManifest Make(ServedSnapshot snapshot, SnapshotOrigin origin, CancellationToken stop)
+    private SnapshotManifest Create(ServedSnapshot snapshot, SnapshotCallbacks origin, CancellationToken stopping)
     {
         try
         {
-            SnapshotManifest manifest = snapshot.Make(origin, stop);
+            SnapshotManifest manifest = snapshot.Create(origin, stopping);
             lock (_gate)
             {
                 snapshot.Manifest = manifest;
-                snapshot.MadeAt = snapshot.UsedAt = time.GetTimestamp();
+                snapshot.ReadyAt = snapshot.LastUsedAt = time.GetTimestamp();
             }
 
             LogMade(snapshot.Group, manifest.Id, manifest.Applied.Index, manifest.Files.Count, manifest.Bytes);
@@ -148,7 +156,7 @@ internal sealed partial class SnapshotSource
         catch
         {
             lock (_gate)
-                _open.Remove(snapshot.Id);
+                _openSnapshots.Remove(snapshot.Id);
             Delete(snapshot);
             throw;
         }

@@ -8,36 +8,36 @@ namespace Regatta.Tables.Snapshots;
 /// Serves snapshots of this node's tables to other nodes. A snapshot is a RocksDB checkpoint in the scratch directory. It uses hard links,
 /// so it takes no extra space until compaction replaces the original files. Thread-safe.
 /// </summary>
-/// <param name="scratch">
+/// <param name="scratchPath">
 /// A directory that is emptied at every start. Must be on the same file system as the tables, so that checkpoints can use hard links.
 /// </param>
-/// <param name="find">
+/// <param name="findOrigin">
 /// Given a group id and a hash, returns the callbacks that create the snapshot, or null if this node lacks the data. Hash 0 selects the
 /// table's current state; any other selects a staged snapshot (received from another site but not installed yet).
 /// </param>
 internal sealed partial class SnapshotSource(
-    string scratch, Func<long, UInt128, SnapshotOrigin?> find, SnapshotSourceOptions options, TimeProvider time,
+    string scratchPath, Func<long, UInt128, SnapshotCallbacks?> findOrigin, SnapshotSourceOptions options, TimeProvider time,
     ILogger<SnapshotSource> logger) : IAsyncDisposable
 {
     /// <summary>
     /// The first of the ids that backups use in place of a node id when they read a snapshot. Lower positive ids identify nodes of this
     /// site, and negative ids identify other sites.
     /// </summary>
-    public const long FirstBackupReader = 1L << 32;
+    public const long FirstBackupClientId = 1L << 32;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<Guid, ServedSnapshot> _open = [];
+    private readonly Dictionary<Guid, ServedSnapshot> _openSnapshots = [];
     private readonly SnapshotQueue _queue = new(time);
-    private readonly ByteRate _rate = new(options.BytesPerSecond, SnapshotReadRequest.MaxCount, time);
+    private readonly ByteRateLimiter _rateLimiter = new(options.BytesPerSecond, SnapshotReadRequest.MaxReadBytes, time);
     private readonly CancellationTokenSource _stopping = new();
 
     /// <summary>The number of snapshots that this node holds open for download, including those still being created.</summary>
-    public int Open
+    public int OpenCount
     {
         get
         {
             lock (_gate)
-                return _open.Count;
+                return _openSnapshots.Count;
         }
     }
 
@@ -61,21 +61,21 @@ internal sealed partial class SnapshotSource(
     /// Deletes snapshots that were not read for <see cref="SnapshotSourceOptions.IdleTimeout"/>, and slow ones if the disk is low. Begins
     /// the turns that are due. Call periodically.
     /// </summary>
-    public Task SweepAsync()
+    public Task DeleteIdleSnapshotsAsync()
     {
         bool hasSlow;
         lock (_gate)
-            hasSlow = _open.Values.Any(IsSlow);
+            hasSlow = _openSnapshots.Values.Any(IsSlowDownload);
         if (hasSlow)
-            _queue.Move();
-        bool dropsSlow = hasSlow && FreeSpace.BytesAvailable(scratch) < options.MinFreeBytes;
+            _queue.NotifyChanged();
+        bool shouldDropSlow = hasSlow && FreeSpace.BytesAvailable(scratchPath) < options.MinFreeBytes;
         List<ServedSnapshot> idle;
         lock (_gate)
         {
-            idle = [.. _open.Values.Where(snapshot => snapshot.Manifest is not null && snapshot.Reading == 0
-                && (time.GetElapsedTime(snapshot.UsedAt) >= options.IdleTimeout || (dropsSlow && IsSlow(snapshot))))];
+            idle = [.. _openSnapshots.Values.Where(snapshot => snapshot.Manifest is not null && snapshot.ActiveReadCount == 0
+                && (time.GetElapsedTime(snapshot.LastUsedAt) >= options.IdleTimeout || (shouldDropSlow && IsSlowDownload(snapshot))))];
             foreach (ServedSnapshot snapshot in idle)
-                _open.Remove(snapshot.Id);
+                _openSnapshots.Remove(snapshot.Id);
         }
 
         return RemoveAsync(idle);
@@ -84,45 +84,46 @@ internal sealed partial class SnapshotSource(
     /// <summary>Deletes all current snapshots of the given groups. Downloads in progress must start over.</summary>
     public async Task DeleteAllAsync(long[] groups, CancellationToken cancellationToken)
     {
-        List<ServedSnapshot> all;
+        List<ServedSnapshot> snapshots;
         lock (_gate)
-            all = [.. _open.Values.Where(snapshot => groups.Contains(snapshot.Group))];
-        foreach (ServedSnapshot snapshot in all)
+            snapshots = [.. _openSnapshots.Values.Where(snapshot => groups.Contains(snapshot.Group))];
+        foreach (ServedSnapshot snapshot in snapshots)
         {
-            await Task.WhenAny(snapshot.Making).WaitAsync(cancellationToken).ConfigureAwait(false);
+            await Task.WhenAny(snapshot.CreationTask).WaitAsync(cancellationToken).ConfigureAwait(false);
             // Delete the files before forgetting the snapshot, so that the next call retries a failed deletion.
             await Task.Run(snapshot.Delete, cancellationToken).ConfigureAwait(false);
             lock (_gate)
-                _open.Remove(snapshot.Id);
-            _queue.Move();
+                _openSnapshots.Remove(snapshot.Id);
+            _queue.NotifyChanged();
         }
     }
 
     /// <summary>Prevents a snapshot from expiring as idle until the returned object is disposed.</summary>
-    public IDisposable Keep(Guid id)
+    public IDisposable Pin(Guid id)
     {
         lock (_gate)
         {
-            if (!_open.TryGetValue(id, out ServedSnapshot? snapshot))
+            if (!_openSnapshots.TryGetValue(id, out ServedSnapshot? snapshot))
                 throw new SnapshotUnavailableException(SnapshotRefusal.Gone, "the node has already deleted the snapshot; start again");
-            snapshot.Reading++;
-            return new Kept(this, snapshot);
+            snapshot.ActiveReadCount++;
+            return new SnapshotPin(this, snapshot);
         }
     }
 
     /// <summary>Waits for any snapshots that are still being created, then deletes all snapshots.</summary>
     public async ValueTask DisposeAsync()
     {
-        List<ServedSnapshot> all;
+        List<ServedSnapshot> snapshots;
         lock (_gate)
         {
             _stopping.Cancel();
-            all = [.. _open.Values];
-            _open.Clear();
+            snapshots = [.. _openSnapshots.Values];
+            _openSnapshots.Clear();
         }
 
-        await Task.WhenAll(all.Select(Task (snapshot) => snapshot.Making)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await RemoveAsync(all).ConfigureAwait(false);
+        await Task.WhenAll(snapshots.Select(Task (snapshot) => snapshot.CreationTask))
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await RemoveAsync(snapshots).ConfigureAwait(false);
     }
 
     private async Task<byte[]> ReadAsync(long group, SnapshotReadRequest request, CancellationToken cancellationToken)
@@ -130,20 +131,20 @@ internal sealed partial class SnapshotSource(
         ServedSnapshot? snapshot;
         lock (_gate)
         {
-            if (!_open.TryGetValue(request.Id, out snapshot) || snapshot.Group != group || snapshot.Manifest is null)
+            if (!_openSnapshots.TryGetValue(request.Id, out snapshot) || snapshot.Group != group || snapshot.Manifest is null)
                 return SnapshotReadReply.Gone;
-            snapshot.Check(request);
-            snapshot.Reading++;
+            snapshot.Validate(request);
+            snapshot.ActiveReadCount++;
         }
 
         try
         {
-            await _rate.TakeAsync(request.Count, cancellationToken).ConfigureAwait(false);
+            await _rateLimiter.AcquireAsync(request.Count, cancellationToken).ConfigureAwait(false);
             return await snapshot.ReadAsync(request, cancellationToken).ConfigureAwait(false) ?? SnapshotReadReply.Gone;
         }
         finally
         {
-            EndReading(snapshot);
+            EndRead(snapshot);
         }
     }
 
@@ -152,28 +153,28 @@ internal sealed partial class SnapshotSource(
         List<ServedSnapshot> unused = [];
         lock (_gate)
         {
-            if (_open.TryGetValue(request.Id, out ServedSnapshot? snapshot) && snapshot.Group == group)
-                Leave(node, snapshot, unused);
+            if (_openSnapshots.TryGetValue(request.Id, out ServedSnapshot? snapshot) && snapshot.Group == group)
+                Release(node, snapshot, unused);
         }
 
         await RemoveAsync(unused).ConfigureAwait(false);
         return SnapshotCloseRequest.Reply;
     }
 
-    private void EndReading(ServedSnapshot snapshot)
+    private void EndRead(ServedSnapshot snapshot)
     {
         lock (_gate)
         {
-            snapshot.Reading--;
-            snapshot.UsedAt = time.GetTimestamp();
+            snapshot.ActiveReadCount--;
+            snapshot.LastUsedAt = time.GetTimestamp();
         }
     }
 
-    private void Leave(long node, ServedSnapshot snapshot, List<ServedSnapshot> unused)
+    private void Release(long node, ServedSnapshot snapshot, List<ServedSnapshot> unused)
     {
-        if (!snapshot.Users.Remove(node) || snapshot.Users.Count > 0 || snapshot.Manifest is null)
+        if (!snapshot.ClientIds.Remove(node) || snapshot.ClientIds.Count > 0 || snapshot.Manifest is null)
             return;
-        _open.Remove(snapshot.Id);
+        _openSnapshots.Remove(snapshot.Id);
         unused.Add(snapshot);
     }
 
@@ -183,7 +184,7 @@ internal sealed partial class SnapshotSource(
 
     private void Delete(ServedSnapshot snapshot)
     {
-        _queue.Move();
+        _queue.NotifyChanged();
         try
         {
             snapshot.Delete();
@@ -195,15 +196,14 @@ internal sealed partial class SnapshotSource(
         }
     }
 
-    /// <summary>Prevents a snapshot from expiring as idle until this is disposed.</summary>
-    private sealed class Kept(SnapshotSource source, ServedSnapshot snapshot) : IDisposable
+    private sealed class SnapshotPin(SnapshotSource source, ServedSnapshot snapshot) : IDisposable
     {
         private ServedSnapshot? _snapshot = snapshot;
 
         public void Dispose()
         {
-            if (Interlocked.Exchange(ref _snapshot, null) is { } kept)
-                source.EndReading(kept);
+            if (Interlocked.Exchange(ref _snapshot, null) is { } pinned)
+                source.EndRead(pinned);
         }
     }
 

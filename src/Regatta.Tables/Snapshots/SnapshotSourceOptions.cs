@@ -6,21 +6,21 @@ internal sealed record SnapshotSourceOptions
     /// <summary>
     /// A snapshot up to this age is reused for new requests. An older one is reused only if the limit on open snapshots is reached.
     /// </summary>
-    public TimeSpan ShareAge { get; init; } = TimeSpan.FromSeconds(30);
+    public TimeSpan MaxReuseAge { get; init; } = TimeSpan.FromSeconds(30);
 
     /// <summary>How long a snapshot can go without being read before it is deleted to free disk space.</summary>
     public TimeSpan IdleTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
     /// <summary>
     /// The maximum number of snapshots, across all groups, that are open for nodes of this site. Other sites share a separate limit of the
-    /// same size, which counts a snapshot only for <see cref="TurnDuration"/>. It also limits their snapshots of any one table.
+    /// same size, which counts a snapshot only for <see cref="SlowDownloadThreshold"/>. It also limits their snapshots of any one table.
     /// </summary>
     public int MaxOpen { get; init; } = 3;
 
     /// <summary>
     /// How long a snapshot for other sites makes the next table wait. Then it counts as slow: it stays open, but the next turn begins.
     /// </summary>
-    public TimeSpan TurnDuration { get; init; } = TimeSpan.FromSeconds(60);
+    public TimeSpan SlowDownloadThreshold { get; init; } = TimeSpan.FromSeconds(60);
 
     /// <summary>
     /// With less free disk space, slow snapshots are deleted, because they keep files that their tables have replaced. Their readers

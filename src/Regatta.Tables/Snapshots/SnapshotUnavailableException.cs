@@ -1,6 +1,5 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The reason why another node cannot provide a snapshot now.</summary>
 internal enum SnapshotRefusal
 {
     /// <summary>The node has reached its limit on open snapshots.</summary>

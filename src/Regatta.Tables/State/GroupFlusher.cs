@@ -10,16 +10,17 @@ namespace Regatta.Tables.State;
 /// Decides when to flush a table's memtables to disk, and compacts its Raft log up to the flushed index. Used by one thread at a time,
 /// except its properties.
 /// </summary>
-internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
+internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptions options, TimeProvider time)
 {
     /// <summary>
-    /// Once the unflushed bytes reach <see cref="GroupOptions.FlushBytes"/> / <c>LeastPart</c>, we start checking whether RocksDB has
-    /// flushed on its own. It is unlikely to flush sooner, and checking all the time would cost one read per table per second.
+    /// Once the unflushed bytes reach <see cref="GroupOptions.FlushThresholdBytes"/> / <c>AutoFlushCheckDivisor</c>, we start checking
+    /// whether RocksDB has flushed on its own. It is unlikely to flush sooner, and checking all the time would cost one read per table per
+    /// second.
     /// </summary>
-    private const int LeastPart = 256;
+    private const int AutoFlushCheckDivisor = 256;
 
     /// <summary>The time that a peer gets after its last request to verify and install a snapshot, and to catch up.</summary>
-    private static readonly TimeSpan CatchUpTime = TimeSpan.FromMinutes(5);
+    private static readonly TimeSpan CatchUpGracePeriod = TimeSpan.FromMinutes(5);
 
     private volatile StrongBox<long>? _snapshotRequestedAt;
 
@@ -28,67 +29,67 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     /// <summary>The timestamp at which RunAsync first saw unflushed entries, or 0 if it has seen none since the last flush.</summary>
     private long _unflushedSince;
 
-    /// <summary>The last Raft index whose changes are known to be flushed to the table's files.</summary>
-    public long Flushed => _flushed.Value.Index;
+    public long FlushedIndex => _flushed.Value.Index;
 
-    /// <summary>Whether the table has entered an epoch that its files might not show yet.</summary>
     public bool HasUnflushedEpoch => state.Store.Applied.Epoch != _flushed.Value.Epoch;
 
     /// <summary>The approximate size of the log entries after the flushed index. The table's memtables use about as much memory.</summary>
-    public long UnflushedBytes => log.BytesAfter(Flushed);
+    public long UnflushedBytes => log.BytesAfter(FlushedIndex);
 
     /// <summary>The approximate age of the oldest unflushed entry, counted from when <see cref="RunAsync"/> first saw it.</summary>
-    public TimeSpan UnflushedFor =>
+    public TimeSpan UnflushedAge =>
         Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
 
     /// <summary>
     /// How many bytes of log to retain for a peer that fetches a snapshot. It needs all entries that are written during the transfer, whose
     /// duration grows with the table.
     /// </summary>
-    public long RetainedForSnapshot =>
-        options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < CatchUpTime ? state.Bytes / 4 : 0;
+    public long CatchUpRetentionBytes =>
+        options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < CatchUpGracePeriod
+            ? state.Bytes / 4
+            : 0;
 
     /// <summary>Records that a peer is fetching a snapshot. Thread-safe.</summary>
     public void RecordSnapshotRequest() => _snapshotRequestedAt = new(time.GetTimestamp());
 
     /// <summary>Flushes the table if a flush is due, then compacts its Raft log.</summary>
-    /// <param name="now">Whether to flush even if no flush is due.</param>
+    /// <param name="force">Whether to flush even if no flush is due.</param>
     /// <param name="compact">Compacts the Raft log. See <see cref="EntryLog.CompactAsync"/>.</param>
-    public async Task RunAsync(bool now, Func<long, long, Task> compact)
+    public async Task RunAsync(bool force, Func<long, long, Task> compact)
     {
-        long applied = state.Store.Applied.Index;
-        if (applied == Flushed)
+        long appliedIndex = state.Store.Applied.Index;
+        if (appliedIndex == FlushedIndex)
             Volatile.Write(ref _unflushedSince, 0);
         else
-            Flush(applied, now);
+            FlushIfDue(appliedIndex, force);
         // Compact the log even if this call flushed nothing. A clean shutdown flushes without compacting, so work can be left over after a
         // restart.
-        await compact(Flushed, options.RetainedLogBytes).ConfigureAwait(false);
+        await compact(FlushedIndex, options.RetainedLogBytes).ConfigureAwait(false);
     }
 
-    private void Flush(long applied, bool now)
+    private void FlushIfDue(long appliedIndex, bool force)
     {
         // Refresh the flushed index, because RocksDB also flushes on its own when its write buffers are full.
-        if (now || UnflushedBytes >= options.FlushBytes / LeastPart)
-            Refresh();
-        if (!now && !IsDue(applied))
+        if (force || UnflushedBytes >= options.FlushThresholdBytes / AutoFlushCheckDivisor)
+            RefreshFlushed();
+        if (!force && !IsDue(appliedIndex))
             return;
         state.Flush();
-        RaftMetrics.Flushes.Add(1);
-        Refresh();
+        RaftMetrics.TableFlushes.Add(1);
+        RefreshFlushed();
         Volatile.Write(ref _unflushedSince, 0);
     }
 
-    private void Refresh() => _flushed = new(state.Flushed);
+    private void RefreshFlushed() => _flushed = new(state.Flushed);
 
-    private bool IsDue(long applied)
+    private bool IsDue(long appliedIndex)
     {
-        if (applied <= Flushed)
+        if (appliedIndex <= FlushedIndex)
             return false;
         long now = time.GetTimestamp();
         if (_unflushedSince == 0)
             Volatile.Write(ref _unflushedSince, now);
-        return log.BytesAfter(Flushed) >= options.FlushBytes || state.HasManyDeletions
+        return log.BytesAfter(FlushedIndex) >= options.FlushThresholdBytes || state.HasManyDeletions
             || time.GetElapsedTime(_unflushedSince, now) >= options.FlushInterval;
     }
 }

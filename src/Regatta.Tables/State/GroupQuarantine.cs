@@ -16,13 +16,13 @@ namespace Regatta.Tables.State;
 /// </remarks>
 internal static class GroupQuarantine
 {
-    private const string LogName = "log";
-    internal const string StatesName = "states";
+    private const string LogDirectoryName = "log";
+    internal const string CopiesDirectoryName = "states";
 
-    /// <summary>The number of bytes per write batch when a log is copied to quarantine.</summary>
-    private const long BatchBytes = 4 << 20;
+    private const long LogCopyBatchBytes = 4 << 20;
 
-    private static readonly RaftLogOptions SmallLog = new() { WriteBufferBytes = 4 << 20, WriteBuffers = 2, BlockCacheBytes = 1 << 20 };
+    private static readonly RaftLogOptions SmallLogOptions =
+        new() { WriteBufferBytes = 4 << 20, MaxWriteBuffers = 2, BlockCacheBytes = 1 << 20 };
 
     /// <summary>Moves a Raft group's log and databases to quarantine.</summary>
     /// <returns>The directory to which they were moved.</returns>
@@ -30,7 +30,7 @@ internal static class GroupQuarantine
     /// <exception cref="InvalidDataException">A record in the group's log is damaged. The group was not moved.</exception>
     public static async Task<string> MoveAsync(NodeDirectory directory, RaftLogStore log, long group)
     {
-        string target = Unfinished(directory.QuarantinePath(group));
+        string target = ChooseDirectory(directory.QuarantinePath(group));
         DurableFile.CreateDirectory(target);
         if (log.ReadHardState(group) is not null)
         {
@@ -40,76 +40,77 @@ internal static class GroupQuarantine
         else
         {
             log.Scan(group, 1, long.MaxValue - 1, (index, _) =>
-                throw log.Damaged(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index"));
+                throw log.DamageError(group, $"entry {index}", "the group has entries, but no record of its term and snapshot index"));
         }
 
-        directory.States(group).MoveTo(Path.Combine(target, StatesName));
+        directory.GetTableCopies(group).MoveTo(Path.Combine(target, CopiesDirectoryName));
         return target;
     }
 
-    /// <summary>Copies a stopped group's log to the directory that <see cref="Keep"/> will use next.</summary>
+    /// <summary>Copies a stopped group's log to the directory that <see cref="MoveDivergedCopy"/> will use next.</summary>
     public static Task CopyLogAsync(NodeDirectory directory, RaftLogStore log, long group)
     {
-        string target = Unfinished(directory.QuarantinePath(group));
+        string target = ChooseDirectory(directory.QuarantinePath(group));
         DurableFile.CreateDirectory(target);
         return log.ReadHardState(group) is null ? Task.CompletedTask : CopyLogAsync(log, group, target);
     }
 
     /// <summary>Durably moves a table's old, diverged database to quarantine.</summary>
-    /// <param name="state">The database's directory. The database must be closed.</param>
-    public static void Keep(NodeDirectory directory, long group, string state)
+    /// <param name="statePath">The database's directory. The database must be closed.</param>
+    public static void MoveDivergedCopy(NodeDirectory directory, long group, string statePath)
     {
-        string target = Unfinished(directory.QuarantinePath(group));
-        string states = Path.Combine(target, StatesName);
+        string target = ChooseDirectory(directory.QuarantinePath(group));
+        string states = Path.Combine(target, CopiesDirectoryName);
         DurableFile.CreateDirectory(states);
-        DurableFile.MoveDirectory(state, Path.Combine(states, Path.GetFileName(state)));
+        DurableFile.MoveDirectory(statePath, Path.Combine(states, Path.GetFileName(statePath)));
     }
 
     /// <summary>Deletes a table's old copies that hold no discarded writes, such as those that repairs have kept.</summary>
-    public static void DropSpareCopies(NodeDirectory directory, GroupSpec spec)
+    public static void DropCopiesWithoutLostWrites(NodeDirectory directory, GroupSpec spec)
     {
-        foreach (ReplacedState copy in ReplacedHistory.All(directory))
+        foreach (ReplacedCopy copy in ReplacedHistory.ListAll(directory))
         {
             if (copy.GroupId == spec.GroupId && copy.History.Table == spec.Name && !copy.History.HasLostRevisions)
                 TableStore.Drop(copy.Directory);
         }
     }
 
-    /// <summary>Parses the Raft group id from the name of a quarantine directory.</summary>
-    public static long GroupOf(string directory) => long.Parse(Path.GetFileName(directory).Split('-')[0], CultureInfo.InvariantCulture);
+    public static long ParseGroupId(string directory) =>
+        long.Parse(Path.GetFileName(directory).Split('-')[0], CultureInfo.InvariantCulture);
 
     /// <summary>
     /// Chooses the directory in which to quarantine a group. Adds a numeric suffix if the group was quarantined before, but reuses the
     /// directory of an interrupted move.
     /// </summary>
-    private static string Unfinished(string path)
+    private static string ChooseDirectory(string path)
     {
         string candidate = path;
-        for (int again = 2; Directory.Exists(Path.Combine(candidate, StatesName)); again++)
-            candidate = $"{path}-{again}";
+        for (int suffix = 2; Directory.Exists(Path.Combine(candidate, CopiesDirectoryName)); suffix++)
+            candidate = $"{path}-{suffix}";
         return candidate;
     }
 
     private static async Task CopyLogAsync(RaftLogStore source, long group, string target)
     {
-        string finished = Path.Combine(target, LogName);
-        string staging = finished + ".creating";
-        foreach (string leftover in new[] { staging, finished }.Where(Directory.Exists))
+        string logPath = Path.Combine(target, LogDirectoryName);
+        string tempPath = logPath + ".creating";
+        foreach (string leftover in new[] { tempPath, logPath }.Where(Directory.Exists))
             Directory.Delete(leftover, recursive: true);
         using (FailStop failStop = new())
-        using (RaftLogStore copy = RaftLogStore.Open(staging, SmallLog, failStop))
+        using (RaftLogStore copy = RaftLogStore.Open(tempPath, SmallLogOptions, failStop))
         {
             await copy.Enqueue(LogOp.Put(group, source.ReadHardState(group)!.Value)).ConfigureAwait(false);
             List<LogOp> batch = [];
             for (long next = 1; FillBatch(source, group, next, batch); next = batch[^1].Index + 1)
             {
-                await copy.Budget.TakeAsync(batch.Sum(op => (long)op.Record!.Length), CancellationToken.None).ConfigureAwait(false);
+                await copy.UnsyncedBytesBudget.ReserveAsync(batch.Sum(op => (long)op.Record!.Length), CancellationToken.None)
+                    .ConfigureAwait(false);
                 await copy.Enqueue([.. batch]).ConfigureAwait(false);
             }
         }
 
-        DurableFile.SyncDirectory(staging);
-        DurableFile.MoveDirectory(staging, finished);
+        DurableFile.SyncDirectory(tempPath);
+        DurableFile.MoveDirectory(tempPath, logPath);
     }
 
     private static bool FillBatch(RaftLogStore source, long group, long from, List<LogOp> batch)
@@ -120,7 +121,7 @@ internal static class GroupQuarantine
         {
             batch.Add(LogOp.Put(group, index, record));
             bytes += record.Length;
-            return bytes < BatchBytes;
+            return bytes < LogCopyBatchBytes;
         });
         return batch.Count > 0;
     }

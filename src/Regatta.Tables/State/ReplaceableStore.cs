@@ -9,87 +9,87 @@ namespace Regatta.Tables.State;
 /// </summary>
 /// <param name="isDiskLow">
 /// Returns whether disk space is low. If so, old values are not copied to the changelog, so that deletes do not add data. See
-/// <see cref="ITableStore.SavesBefore"/>.
+/// <see cref="ITableStore.SaveValuesBeforeRevision"/>.
 /// </param>
-internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) : ITableStore, IDisposable
+internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow) : ITableStore, IDisposable
 {
-    private volatile TableStore _current = first;
+    private volatile TableStore _current = initial;
 
     public TableStore Current => _current;
 
     public AppliedState Applied => _current.Applied;
 
-    public ITableView Latest => _current.Latest;
+    public ITableView LatestView => _current.LatestView;
 
     public long Revision => _current.Revision;
 
     public SiteEpoch Epoch => _current.Epoch;
 
-    public long SavesBefore => isDiskLow() ? 0 : _current.SavesBefore;
+    public long SaveValuesBeforeRevision => isDiskLow() ? 0 : _current.SaveValuesBeforeRevision;
 
     public bool KeepsHistory => _current.KeepsHistory;
 
-    public long Compacted => _current.Compacted;
+    public long CompactRevision => _current.CompactRevision;
 
     public bool IsRetiring => _current.IsRetiring;
 
     public HistoryBreak Break => _current.Break;
 
-    public Staging Staging => _current.Staging;
+    public StagedRevisionScheme Staging => _current.Staging;
 
-    public IReadOnlyList<TableLease> ReadLeases(bool withKeys) => Use(store => store.ReadLeases(withKeys));
+    public IReadOnlyList<TableLease> ReadLeases(bool withKeys) => WithStore(store => store.ReadLeases(withKeys));
 
-    public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => Use(store => store.ReadLeaseKeys(id));
+    public IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => WithStore(store => store.ReadLeaseKeys(id));
 
-    public long LeaseChanges => _current.LeaseChanges;
+    public long LeaseChangeCount => _current.LeaseChangeCount;
 
-    public SizeCounter? Size => _current.Size;
+    public TableSizeCounter? Size => _current.Size;
 
-    public ITableView StartCounting(SizeCounter counter) => Use(store => store.StartCounting(counter));
+    public ITableView StartCountingSize(TableSizeCounter counter) => WithStore(store => store.StartCountingSize(counter));
 
     public ITableBatch NewBatch() => _current.NewBatch();
 
     public void Write(ITableBatch batch, in AppliedState next) => _current.Write(batch, next);
 
-    public PointRead Get(ReadOnlySpan<byte> key, bool withValue)
+    public PointReadResult Get(ReadOnlySpan<byte> key, bool withValue)
     {
         while (true)
         {
-            TableStore seen = _current;
+            TableStore store = _current;
             try
             {
-                return seen.Get(key, withValue);
+                return store.Get(key, withValue);
             }
-            catch (TableClosedException) when (seen != _current)
+            catch (TableClosedException) when (store != _current)
             {
                 // The store was replaced during the call; retry with the new one.
             }
         }
     }
 
-    public ITableView OpenView() => Use(static store => store.OpenView());
+    public ITableView OpenView() => WithStore(static store => store.OpenView());
 
-    public ITableView? OpenPast(long revision) => Use(store => store.OpenPast(revision));
+    public ITableView? OpenViewAt(long revision) => WithStore(store => store.OpenViewAt(revision));
 
-    public ChainRead ReadChain(long revision) => Use(store => store.ReadChain(revision));
+    public ChainHashLookup ReadChainHash(long revision) => WithStore(store => store.ReadChainHash(revision));
 
-    public IChangeReader OpenChanges(long from, ChangeParts parts) => Use(store => store.OpenChanges(from, parts));
+    public IChangeReader OpenChanges(long from, ChangeParts parts) => WithStore(store => store.OpenChanges(from, parts));
 
-    public IReadOnlyList<RevisionTime> Times => _current.Times;
+    public IReadOnlyList<RevisionTime> RevisionTimes => _current.RevisionTimes;
 
     /// <summary>
-    /// Runs <paramref name="use"/> with the current store, and again with its replacement if the store was closed meanwhile.
+    /// Runs <paramref name="action"/> with the current store, and again with its replacement if the store was closed meanwhile.
     /// </summary>
-    public T Use<T>(Func<TableStore, T> use)
+    public T WithStore<T>(Func<TableStore, T> action)
     {
         while (true)
         {
-            TableStore seen = _current;
+            TableStore store = _current;
             try
             {
-                return use(seen);
+                return action(store);
             }
-            catch (TableClosedException) when (seen != _current)
+            catch (TableClosedException) when (store != _current)
             {
                 // The store was replaced during the call; retry with the new one.
             }
@@ -100,10 +100,10 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
     /// <returns>The old store, which stays open until its last reader has finished.</returns>
     public TableStore Replace(TableStore next)
     {
-        TableStore former = _current;
+        TableStore oldStore = _current;
         _current = next;
-        former.Dispose();
-        return former;
+        oldStore.Dispose();
+        return oldStore;
     }
 
     public void Dispose() => _current.Dispose();

@@ -34,21 +34,22 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// <summary>Whether the replacement discarded revisions that clients may already have seen.</summary>
     public bool HasLostRevisions => FirstRevision <= LastRevision;
 
-    /// <summary>Lists all replaced table copies in a node's quarantine directory.</summary>
-    internal static IReadOnlyList<ReplacedState> All(NodeDirectory directory)
+    internal static IReadOnlyList<ReplacedCopy> ListAll(NodeDirectory directory)
     {
         if (!Directory.Exists(directory.QuarantineRoot))
             return [];
-        List<ReplacedState> all = [];
+        List<ReplacedCopy> copies = [];
         foreach (string group in Directory.EnumerateDirectories(directory.QuarantineRoot).Order(StringComparer.Ordinal))
         {
-            string states = Path.Combine(group, GroupQuarantine.StatesName);
+            string states = Path.Combine(group, GroupQuarantine.CopiesDirectoryName);
             if (Directory.Exists(states))
-                all.AddRange(Directory.EnumerateDirectories(states).Where(IsIn).Select(state => (state, Read(state))).Where(static one =>
-                    one.Item2 is not null).Select(one => new ReplacedState(GroupQuarantine.GroupOf(group), group, one.state, one.Item2!)));
+                copies.AddRange(
+                    Directory.EnumerateDirectories(states).Where(ExistsIn).Select(state => (state, Read(state))).Where(static pair =>
+                        pair.Item2 is not null)
+                        .Select(pair => new ReplacedCopy(GroupQuarantine.ParseGroupId(group), group, pair.state, pair.Item2!)));
         }
 
-        return all;
+        return copies;
     }
 
     /// <summary>
@@ -56,67 +57,73 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// but the new one never received.
     /// </summary>
     /// <returns>Null if the new copy contains the old copy's whole history.</returns>
-    internal static ReplacedHistory? GivenUp(string table, ITableReader former, ITableReader next, DateTimeOffset now)
+    internal static ReplacedHistory? FindLostRevisions(string table, ITableReader oldTable, ITableReader newTable, DateTimeOffset now)
     {
-        long last = former.Revision;
-        if (next.Epoch <= former.Epoch || last == 0)
+        long last = oldTable.Revision;
+        if (newTable.Epoch <= oldTable.Epoch || last == 0)
             return null;
         // Binary search for the first revision at which the two copies differ. Invariant: same < that revision <= different, provided that
         // both changelogs reach back that far.
-        long same = 0;
-        long different = Math.Min(last, next.Revision) + 1;
-        while (different - same > 1)
+        long lastSame = 0;
+        long firstDifferent = Math.Min(last, newTable.Revision) + 1;
+        while (firstDifferent - lastSame > 1)
         {
-            long middle = same + ((different - same) / 2);
-            (ChainRead ours, ChainRead theirs) = (former.ReadChain(middle), next.ReadChain(middle));
-            if (ours.Found && theirs.Found && ours.Chain != theirs.Chain)
-                different = middle;
+            long middle = lastSame + ((firstDifferent - lastSame) / 2);
+            (ChainHashLookup oldRead, ChainHashLookup newRead) = (oldTable.ReadChainHash(middle), newTable.ReadChainHash(middle));
+            if (oldRead.Found && newRead.Found && oldRead.Chain != newRead.Chain)
+                firstDifferent = middle;
             else
-                same = middle;
+                lastSame = middle;
         }
 
-        bool isProven = former.ReadChain(same).Found && next.ReadChain(same).Found;
-        return isProven && same == last
+        bool isExact = oldTable.ReadChainHash(lastSame).Found && newTable.ReadChainHash(lastSame).Found;
+        return isExact && lastSame == last
             ? null
-            : new ReplacedHistory(table, isProven ? same + 1 : FirstInDoubt(former, next), last, 0, now) { Epoch = next.Epoch.Number };
+            : new ReplacedHistory(table, isExact
+                ? lastSame + 1
+                : EstimateFirstLost(oldTable, newTable), last, 0, now)
+            { Epoch = newTable.Epoch.Number };
     }
 
     /// <summary>
     /// Estimates the first revision that is lost by replacing the old copy of a table with the new one. Used when their changelogs no
     /// longer reach back to the point where they diverged.
     /// </summary>
-    private static long FirstInDoubt(ITableReader former, ITableReader next)
+    private static long EstimateFirstLost(ITableReader oldTable, ITableReader newTable)
     {
-        long oldest = former.ReadChain(former.Revision).Oldest;
-        if (next.Break == former.Break)
+        long oldest = oldTable.ReadChainHash(oldTable.Revision).OldestRevision;
+        if (newTable.Break == oldTable.Break)
             return oldest;
         // A table records the revision that it jumped from only for its latest history break. If the new copy is more than one break ahead
         // of the old copy, they could have diverged anywhere, so return revision 1.
-        return next.Break.Earlier == former.Break.Revision ? Math.Min(oldest, next.Break.Previous + 1) : 1;
+        return newTable.Break.EarlierBreakRevision == oldTable.Break.Revision
+            ? Math.Min(oldest, newTable.Break.RevisionBeforeBreak + 1)
+            : 1;
     }
 
     /// <summary>
     /// Whether the given database directory has a replacement record, which is written just before the database is replaced.
     /// </summary>
-    internal static bool IsIn(string state) => File.Exists(Path.Combine(state, FileName));
+    internal static bool ExistsIn(string directory) => File.Exists(Path.Combine(directory, FileName));
 
     /// <summary>
     /// Deletes <c>replaced.json</c> from a database directory. Used when the node crashed after writing that file but before replacing the
     /// database.
     /// </summary>
-    internal static void Forget(string state) => File.Delete(Path.Combine(state, FileName));
+    internal static void Delete(string directory) => File.Delete(Path.Combine(directory, FileName));
 
     /// <summary>Writes this record to a file and syncs it.</summary>
-    /// <param name="state">The directory of the database that is about to be replaced. The file is written there.</param>
-    internal void Write(string state) =>
-        DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
+    /// <param name="directory">The directory of the database that is about to be replaced. The file is written there.</param>
+    internal void Write(string directory) =>
+        DurableFile.Replace(
+            Path.Combine(directory, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
 
     /// <summary>Reads <c>replaced.json</c> from a database directory. Returns null if the file is unreadable or malformed.</summary>
-    internal static ReplacedHistory? Read(string state)
+    internal static ReplacedHistory? Read(string directory)
     {
         try
         {
-            return JsonSerializer.Deserialize(File.ReadAllBytes(Path.Combine(state, FileName)), ReplacedJson.Default.ReplacedHistory);
+            return JsonSerializer.Deserialize(File.ReadAllBytes(Path.Combine(directory, FileName)), ReplacedJson.Default.ReplacedHistory);
         }
         catch (Exception e) when (e is JsonException or IOException)
         {
@@ -131,8 +138,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
 /// <param name="GroupId">The id of the table's Raft group at the time; it may belong to another table now.</param>
 /// <param name="Directory">The group's directory in the quarantine, which the operator deletes when the copy is no longer needed.</param>
 /// <param name="Path">The subdirectory with the copy's files.</param>
-public sealed record ReplacedState(long GroupId, string Directory, string Path, ReplacedHistory History);
+public sealed record ReplacedCopy(long GroupId, string Directory, string Path, ReplacedHistory History);
 
-/// <summary>The generated JSON serializer for <see cref="ReplacedHistory"/>.</summary>
 [JsonSerializable(typeof(ReplacedHistory))]
 internal sealed partial class ReplacedJson : JsonSerializerContext;

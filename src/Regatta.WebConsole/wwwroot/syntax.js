@@ -1,4 +1,4 @@
-// Checks JSON and YAML. The verdicts are those of `regatta apply` (FileSyntax.cs), and a test compares them.
+// Checks JSON and YAML. The verdicts are those of `regatta apply` (JsonYamlSyntaxCheck.cs), and a test compares them.
 
 import * as cm from './vendor/codemirror.js'
 /** @import { Diagnostic } from '@codemirror/lint' */

@@ -33,44 +33,44 @@ internal sealed record CompareOptions
     public string? GoRegatta { get; private init; }
     public string? Nats { get; private init; }
     public bool IsSecure { get; private init; }
-    public ImmutableArray<string> Only { get; private init; } = [];
+    public ImmutableArray<string> Parts { get; private init; } = [];
     public int Pairs { get; private init; } = 5;
     public TimeSpan Duration { get; private init; } = TimeSpan.FromSeconds(5);
     public TimeSpan Warmup { get; private init; } = TimeSpan.FromSeconds(2);
-    public TimeSpan Rest { get; private init; } = TimeSpan.FromSeconds(60);
-    public string Pictures { get; private init; } = "artifacts/bench";
+    public TimeSpan RestDuration { get; private init; } = TimeSpan.FromSeconds(60);
+    public string ChartDirectory { get; private init; } = "artifacts/bench";
 
     /// <exception cref="FormatException">An option is unknown or has a wrong value; the message says which.</exception>
     public static CompareOptions Parse(string[] arguments)
     {
-        CompareOptions all = new() { IsSecure = arguments.Contains("--secure") };
-        all = arguments.Where(static argument => argument != "--secure").Chunk(2).Aggregate(all, static (options, pair) => pair switch
+        CompareOptions parsed = new() { IsSecure = arguments.Contains("--secure") };
+        parsed = arguments.Where(static argument => argument != "--secure").Chunk(2).Aggregate(parsed, static (options, pair) => pair switch
         {
-            ["--regatta", var path] => options with { Regatta = ProgramAt(path) },
-            ["--etcd", var path] => options with { Etcd = ProgramAt(path) },
-            ["--baseline", var path] => options with { Baseline = ProgramAt(path) },
-            ["--go-regatta", var path] => options with { GoRegatta = ProgramAt(path) },
+            ["--regatta", var path] => options with { Regatta = ResolveProgram(path) },
+            ["--etcd", var path] => options with { Etcd = ResolveProgram(path) },
+            ["--baseline", var path] => options with { Baseline = ResolveProgram(path) },
+            ["--go-regatta", var path] => options with { GoRegatta = ResolveProgram(path) },
             ["--nats", _] when options.IsSecure => throw new FormatException("--nats cannot be combined with --secure"),
-            ["--nats", var path] => options with { Nats = ProgramAt(path) },
-            ["--only", var parts] => options with { Only = [.. parts.Split(',')] },
-            ["--pairs", var count] => options with { Pairs = Positive(count) },
-            ["--seconds", var count] => options with { Duration = TimeSpan.FromSeconds(Positive(count)) },
-            ["--warmup", var count] => options with { Warmup = TimeSpan.FromSeconds(Positive(count)) },
-            ["--rest", var count] => options with { Rest = TimeSpan.FromSeconds(Positive(count)) },
-            ["--pictures", var path] => options with { Pictures = path },
+            ["--nats", var path] => options with { Nats = ResolveProgram(path) },
+            ["--only", var parts] => options with { Parts = [.. parts.Split(',')] },
+            ["--pairs", var count] => options with { Pairs = ParsePositive(count) },
+            ["--seconds", var count] => options with { Duration = TimeSpan.FromSeconds(ParsePositive(count)) },
+            ["--warmup", var count] => options with { Warmup = TimeSpan.FromSeconds(ParsePositive(count)) },
+            ["--rest", var count] => options with { RestDuration = TimeSpan.FromSeconds(ParsePositive(count)) },
+            ["--pictures", var path] => options with { ChartDirectory = path },
             _ => throw new FormatException($"{pair[0]} is not an option of compare, or lacks its value"),
         });
-        return all.Regatta.Length > 0 && (all.Etcd is null) != (all.Baseline is null)
-            ? all
+        return parsed.Regatta.Length > 0 && (parsed.Etcd is null) != (parsed.Baseline is null)
+            ? parsed
             : throw new FormatException("give --regatta, and either --etcd or --baseline");
     }
 
-    public Site StartPeer(SiteShape shape) => Etcd is null ? new RegattaSite(Baseline!, shape) : new EtcdSite(Etcd, shape.Nodes, shape.Tls);
+    public Site StartPeer(SiteSpec spec) => Etcd is null ? new RegattaSite(Baseline!, spec) : new EtcdSite(Etcd, spec.Nodes, spec.Tls);
 
-    public static string ProgramAt(string path) =>
+    public static string ResolveProgram(string path) =>
         File.Exists(path) ? Path.GetFullPath(path) : throw new FormatException($"there is no program {path}");
 
-    public static int Positive(string text) => int.TryParse(text, CultureInfo.InvariantCulture, out int number) && number > 0
+    public static int ParsePositive(string text) => int.TryParse(text, CultureInfo.InvariantCulture, out int number) && number > 0
         ? number
         : throw new FormatException($"'{text}' is not a positive number");
 }

@@ -1,7 +1,7 @@
 using Grpc.Net.Client;
 using NATS.Client.KeyValueStore;
 using Regatta.Benchmarks.Sites;
-using static Regatta.Benchmarks.Compare.QuietFigure;
+using static Regatta.Benchmarks.Compare.QuietMetric;
 
 namespace Regatta.Benchmarks.Compare;
 
@@ -10,11 +10,11 @@ internal sealed partial class Comparison
 {
     private const int WarmupPuts = 6000;
     private const int SlowPuts = 1000;
-    private const int Windows = 5;
+    private const int WindowCount = 5;
 
     private static readonly TimeSpan PutInterval = TimeSpan.FromSeconds(1.0 / 45);
 
-    private static readonly (QuietFigure Figure, string Name, Gate? Leader, Gate? Follower)[] QuietRows =
+    private static readonly (QuietMetric Figure, string Name, Gate? Leader, Gate? Follower)[] QuietRows =
     [
         (MiBAtStart, "resident memory when idle, MiB", Gate.AtMost(90), Gate.AtMost(90)),
         (MiBAfterPuts, "resident memory after 7,000 puts and a rest, MiB", Gate.AtMost(105), Gate.AtMost(105)),
@@ -27,7 +27,7 @@ internal sealed partial class Comparison
     {
         await using RegattaSite follower = FollowerOf((RegattaSite)ourSide.Site);
         await using RegattaSite? peerFollower = peerSide.Site is RegattaSite baseline ? FollowerOf(baseline) : null;
-        await Task.WhenAll(follower.AtLeaderAsync(), peerFollower?.AtLeaderAsync() ?? Task.CompletedTask);
+        await Task.WhenAll(follower.PrepareLeaderLoadAsync(), peerFollower?.PrepareLeaderLoadAsync() ?? Task.CompletedTask);
         using GrpcChannel ourChannel = ourSide.Connect(), peerChannel = peerSide.Connect();
         QuietStore ours = StoreOf(ourSide.Site, follower, ourChannel), peer = StoreOf(peerSide.Site, peerFollower, peerChannel);
         if (options.Nats is { } program)
@@ -35,7 +35,7 @@ internal sealed partial class Comparison
         else
             await QuietDayAsync(ours, peer);
 
-        RegattaSite FollowerOf(RegattaSite leader) => new(leader.Program, new(Nodes: 1, Follows: leader) { Tls = tls });
+        RegattaSite FollowerOf(RegattaSite leader) => new(leader.Program, new(Nodes: 1, Upstream: leader) { Tls = tls });
 
         static QuietStore StoreOf(Site leader, Site? follower, GrpcChannel channel) =>
             new([.. leader.Pids, .. follower?.Pids ?? []], (key, value) => leader.PutAsync(channel, key, value));
@@ -52,15 +52,16 @@ internal sealed partial class Comparison
         await nats.MeasureLagAsync(key => NatsPair.WatchAsync(mirror, key), SlowPuts, PutInterval / 2);
 
         Console.WriteLine();
-        Report.Begin("Regatta", $"NATS {(await Site.RunAsync(program, "--version")).Split()[1]} with a mirror");
+        Report.PrintHeader("Regatta", $"NATS {(await Site.RunAsync(program, "--version")).Split()[1]} with a mirror");
         Report report = new(hasGates: false);
         AddQuietRows(report, ours, nats);
-        foreach ((double share, string name) in new[] { (0.5, "p50"), (0.99, "p99") })
+        foreach ((double quantile, string name) in new[] { (0.5, "p50"), (0.99, "p99") })
         {
             report.Add(
                 $"lag from acknowledgement to a watch at the follower, {name} in ms",
-                (ours.Lag.PercentileMs(share), nats.Lag.PercentileMs(share)));
-            report.Add($"the same from the request, {name} in ms", (ours.Delivery.PercentileMs(share), nats.Delivery.PercentileMs(share)));
+                (ours.Lag.PercentileMs(quantile), nats.Lag.PercentileMs(quantile)));
+            report.Add(
+                $"the same from the request, {name} in ms", (ours.Delivery.PercentileMs(quantile), nats.Delivery.PercentileMs(quantile)));
         }
     }
 
@@ -68,26 +69,27 @@ internal sealed partial class Comparison
     private async Task QuietDayAsync(params QuietStore[] stores)
     {
         List<QuietNode> nodes = [.. stores.SelectMany(static store => store.Nodes)];
-        await Task.Delay(options.Rest / 2, TimeProvider.System);
+        await Task.Delay(options.RestDuration / 2, TimeProvider.System);
         nodes.ForEach(static node => node.SampleMemory(MiBAtStart));
         for (int put = 0; put < WarmupPuts; put++)
             await Task.WhenAll(stores.Select(static store => store.PutAsync()));
-        await InWindowsAsync(PutSlowlyAsync, static node => node.EndPutWindow(SlowPuts / Windows));
-        await Task.Delay(options.Rest, TimeProvider.System);
-        await InWindowsAsync(() => Task.Delay(options.Rest / 2 / Windows, TimeProvider.System), static node => node.EndIdleWindow());
+        await InWindowsAsync(PutSlowlyAsync, static node => node.EndPutWindow(SlowPuts / WindowCount));
+        await Task.Delay(options.RestDuration, TimeProvider.System);
+        await InWindowsAsync(
+            () => Task.Delay(options.RestDuration / 2 / WindowCount, TimeProvider.System), static node => node.EndIdleWindow());
         nodes.ForEach(static node => node.SampleMemory(MiBAfterPuts));
         AddQuietRows(_report, stores[0], stores[1]);
 
         async Task PutSlowlyAsync()
         {
             using PeriodicTimer timer = new(PutInterval / stores.Length);
-            for (int put = 0; put < SlowPuts / Windows * stores.Length && await timer.WaitForNextTickAsync(); put++)
+            for (int put = 0; put < SlowPuts / WindowCount * stores.Length && await timer.WaitForNextTickAsync(); put++)
                 await stores[put % stores.Length].PutAsync();
         }
 
         async Task InWindowsAsync(Func<Task> run, Action<QuietNode> end)
         {
-            for (int window = 0; window < Windows; window++)
+            for (int window = 0; window < WindowCount; window++)
             {
                 nodes.ForEach(static node => node.BeginWindow());
                 await run();
@@ -98,7 +100,7 @@ internal sealed partial class Comparison
 
     private static void AddQuietRows(Report report, QuietStore ours, QuietStore other)
     {
-        foreach ((QuietFigure figure, string name, Gate? leader, Gate? follower) in QuietRows)
+        foreach ((QuietMetric figure, string name, Gate? leader, Gate? follower) in QuietRows)
         {
             Add($"leader: {name}", ours.Nodes[0].Samples(figure), other.Nodes[0].Samples(figure), leader);
             Add($"follower: {name}", ours.Nodes[^1].Samples(figure), other.Nodes[^1].Samples(figure), follower);
@@ -106,10 +108,10 @@ internal sealed partial class Comparison
 
         void Add(string name, IEnumerable<double> ourSamples, IEnumerable<double> otherSamples, Gate? gate)
         {
-            Console.Error.WriteLine($"{name}: {Text(ourSamples)} against {Text(otherSamples)}");
+            Console.Error.WriteLine($"{name}: {Format(ourSamples)} against {Format(otherSamples)}");
             report.Add(name, (Report.Median(ourSamples), Report.Median(otherSamples)), gate);
         }
 
-        static string Text(IEnumerable<double> samples) => string.Join(' ', samples.Select(static sample => $"{sample:F2}"));
+        static string Format(IEnumerable<double> samples) => string.Join(' ', samples.Select(static sample => $"{sample:F2}"));
     }
 }

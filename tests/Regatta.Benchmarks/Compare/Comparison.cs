@@ -36,7 +36,7 @@ internal sealed partial class Comparison(CompareOptions options, string peerName
 
     private async Task<bool> RunAsync()
     {
-        SiteShape etcdApi = new(HasEtcdPort: true) { Options = ["--limits.max-watches=30000"] };
+        SiteSpec etcdApi = new(HasEtcdPort: true) { Options = ["--limits.max-watches=30000"] };
         OrderedDictionary<string, Func<Task>> parts = new()
         {
             ["puts"] = () => WithSitesAsync(new(), PutsAsync),
@@ -52,32 +52,32 @@ internal sealed partial class Comparison(CompareOptions options, string peerName
             ["quiet"] = () => WithSitesAsync(new(Nodes: 1), QuietAsync),
             ["go-regatta"] = GoRegattaAsync,
         };
-        (string[] known, string mode) = options.IsSecure ? (SecureParts, " with TLS and access rules") : ([.. parts.Keys], "");
-        if (options.Only.Except(known).FirstOrDefault() is { } unknown)
+        (string[] partNames, string mode) = options.IsSecure ? (SecureParts, " with TLS and access rules") : ([.. parts.Keys], "");
+        if (options.Parts.Except(partNames).FirstOrDefault() is { } unknown)
             throw new FormatException($"there is no part '{unknown}'{mode}");
         Console.WriteLine(
             $"Medians of {options.Pairs} pairs of {options.Duration.TotalSeconds} s{mode}, {Environment.ProcessorCount} cores\n");
-        Report.Begin("Regatta", peerName);
-        foreach (string part in options.Only.IsEmpty ? known : known.Intersect(options.Only))
+        Report.PrintHeader("Regatta", peerName);
+        foreach (string part in options.Parts.IsEmpty ? partNames : partNames.Intersect(options.Parts))
             await parts[part]();
         return !_report.HasMissedGate;
     }
 
-    private async Task WithSitesAsync(SiteShape shape, Func<Side, Side, Task> measure)
+    private async Task WithSitesAsync(SiteSpec spec, Func<Side, Side, Task> measure)
     {
-        shape = shape with { Tls = tls };
-        await using RegattaSite ours = new(options.Regatta, shape);
-        await using Site peer = options.StartPeer(shape);
+        spec = spec with { Tls = tls };
+        await using RegattaSite ours = new(options.Regatta, spec);
+        await using Site peer = options.StartPeer(spec);
         await measure(await SideOfAsync(ours), await SideOfAsync(peer));
     }
 
-    private async Task<Side> SideOfAsync(Site site) => new(site, Timed(await site.AtLeaderAsync()));
+    private async Task<Side> SideOfAsync(Site site) => new(site, WithDuration(await site.PrepareLeaderLoadAsync()));
 
-    private LoadOptions Timed(LoadOptions load) => load with { Warmup = TimeSpan.FromSeconds(0.5), Duration = options.Duration };
+    private LoadOptions WithDuration(LoadOptions load) => load with { Warmup = TimeSpan.FromSeconds(0.5), Duration = options.Duration };
 
     /// <summary>Measures both sides in turn.</summary>
     /// <returns>Their medians.</returns>
-    private async Task<(double Ours, double Other)> PairsAsync(Side ours, Side other, Func<Side, Task<double>> measure)
+    private async Task<(double Ours, double Other)> MeasurePairsAsync(Side ours, Side other, Func<Side, Task<double>> measure)
     {
         List<(double Ours, double Other)> pairs = [];
         while (pairs.Count < options.Pairs)
@@ -85,8 +85,8 @@ internal sealed partial class Comparison(CompareOptions options, string peerName
         return (Report.Median(pairs.Select(static pair => pair.Ours)), Report.Median(pairs.Select(static pair => pair.Other)));
     }
 
-    private Task<(double Ours, double Other)> RatesAsync(Side ours, Side other, LoadOperation operation, int callers) =>
-        PairsAsync(ours, other, async side => (await side.RunAsync(operation, callers)).PerSecond);
+    private Task<(double Ours, double Other)> MeasureRatesAsync(Side ours, Side other, LoadOperation operation, int callers) =>
+        MeasurePairsAsync(ours, other, async side => (await side.RunAsync(operation, callers)).PerSecond);
 
     private async Task WarmUpAsync(LoadOperation operation, params Side[] sides)
     {

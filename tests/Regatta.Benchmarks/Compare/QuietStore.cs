@@ -13,7 +13,7 @@ internal sealed class QuietStore(IEnumerable<int> pids, Func<string, ByteString,
 
     private static readonly TimeSpan EventTimeout = TimeSpan.FromSeconds(10);
 
-    private int _puts;
+    private int _putCount;
 
     public QuietNode[] Nodes { get; } = [.. pids.Select(static pid => new QuietNode(pid))];
 
@@ -24,7 +24,7 @@ internal sealed class QuietStore(IEnumerable<int> pids, Func<string, ByteString,
     public LatencyHistogram Delivery { get; } = new();
 
     /// <summary>Writes a new key.</summary>
-    public Task PutAsync() => put($"{_puts++:D16}", RandomValue());
+    public Task PutAsync() => put($"{_putCount++:D16}", RandomValue());
 
     /// <param name="watch">Watches a key at the follower.</param>
     /// <exception cref="IOException">An event was wrong.</exception>
@@ -38,13 +38,13 @@ internal sealed class QuietStore(IEnumerable<int> pids, Func<string, ByteString,
             Task<bool> next = events.MoveNextAsync().AsTask();
             // The first pause lets the watch begin.
             await Task.Delay(number == 0 ? TimeSpan.FromSeconds(1) : interval, TimeProvider.System);
-            (ByteString value, long sent) = (RandomValue(), Stopwatch.GetTimestamp());
+            (ByteString value, long sentAt) = (RandomValue(), Stopwatch.GetTimestamp());
             await put(WatchedKey, value);
-            long acknowledged = Stopwatch.GetTimestamp();
+            long ackedAt = Stopwatch.GetTimestamp();
             if (!await next.WaitAsync(EventTimeout, TimeProvider.System) || events.Current != value)
                 throw new IOException("a watch did not get the value of the last put");
-            Lag.Add(Stopwatch.GetElapsedTime(acknowledged));
-            Delivery.Add(Stopwatch.GetElapsedTime(sent));
+            Lag.Add(Stopwatch.GetElapsedTime(ackedAt));
+            Delivery.Add(Stopwatch.GetElapsedTime(sentAt));
         }
 
         await events.DisposeAsync();

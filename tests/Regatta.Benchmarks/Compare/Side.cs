@@ -12,7 +12,7 @@ internal sealed record Side(Site Site, LoadOptions Load)
     /// <exception cref="IOException">Calls have failed, so the figures mean nothing.</exception>
     public async Task<LoadResult> RunAsync(LoadOperation operation, int callers)
     {
-        LoadResult result = await LoadBenchmark.MeasureAsync(Load.For(callers), operation, callers);
+        LoadResult result = await LoadBenchmark.MeasureAsync(Load.ForCallers(callers), operation, callers);
         await Console.Error.WriteLineAsync($"{result.ToRow()}  {Site.Program}");
         return result is { Errors: 0, Misses: 0 }
             ? result
@@ -20,7 +20,7 @@ internal sealed record Side(Site Site, LoadOptions Load)
     }
 
     /// <summary>Writes all keys of the load.</summary>
-    public async Task<Side> FilledAsync(int keys)
+    public async Task<Side> PreloadAsync(int keys)
     {
         LoadOptions load = Load with { Keys = keys };
         await LoadBenchmark.PreloadAsync(load with { Callers = [1024] });

@@ -12,24 +12,24 @@ internal sealed class EdgeRange(string table, string prefix, int keys)
     private const int ValueBytes = 1024;
 
     private readonly ByteString _table = ByteString.CopyFromUtf8(table);
-    private readonly List<long> _written = [];
-    private readonly ConcurrentQueue<long> _seen = [];
+    private readonly List<long> _writtenRevisions = [];
+    private readonly ConcurrentQueue<long> _watchedRevisions = [];
 
     public string Table => table;
 
     /// <summary>The revision at which all keys were written.</summary>
-    public long FilledAt { get; private set; }
+    public long FillRevision { get; private set; }
 
     /// <summary>The watch got each put once and in order.</summary>
-    public bool HasAllEvents => _seen.SequenceEqual(_written);
+    public bool HasAllEvents => _watchedRevisions.SequenceEqual(_writtenRevisions);
 
     public async Task FillAsync(RegattaClient leader, CancellationToken token)
     {
-        foreach (int[] some in Enumerable.Range(0, keys).Chunk(100))
+        foreach (int[] batch in Enumerable.Range(0, keys).Chunk(100))
         {
-            IEnumerable<RequestOp> puts = some.Select(key =>
+            IEnumerable<RequestOp> puts = batch.Select(key =>
                 new RequestOp { RequestPut = new() { Key = ByteString.CopyFromUtf8(Key(key)), Value = RandomValue() } });
-            FilledAt = (long)(await leader.Kv.TxnAsync(new() { Table = _table, Success = { puts } }, token)).Header.Revision;
+            FillRevision = (long)(await leader.Kv.TxnAsync(new() { Table = _table, Success = { puts } }, token)).Header.Revision;
         }
     }
 
@@ -43,11 +43,11 @@ internal sealed class EdgeRange(string table, string prefix, int keys)
     public async Task WatchAsync(RegattaClient follower, long from, CancellationToken token)
     {
         await foreach (TableChange change in follower.Table(table).WatchAsync(prefix, from, token))
-            _seen.Enqueue(change.Revision);
+            _watchedRevisions.Enqueue(change.Revision);
     }
 
     public async Task PutAsync(RegattaClient leader) =>
-        _written.Add(await leader.Table(table).PutAsync(Key(Random.Shared.Next(keys)), RandomValue().Memory));
+        _writtenRevisions.Add(await leader.Table(table).PutAsync(Key(Random.Shared.Next(keys)), RandomValue().Memory));
 
     /// <exception cref="IOException">The value is missing.</exception>
     public async Task GetAsync(RegattaClient follower)

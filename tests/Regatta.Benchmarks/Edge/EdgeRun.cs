@@ -19,17 +19,17 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
         ever exceeds 192 MiB, or if a key or an event is missing.
         """;
 
-    private const int Tables = 20;
-    private const int Watches = 1000;
-    private const int Connections = 50;
+    private const int TableCount = 20;
+    private const int WatchCount = 1000;
+    private const int ConnectionCount = 50;
     private const int GetsPerPut = 4;
     private const int LimitMiB = 192;
 
     private static readonly TimeSpan PutInterval = TimeSpan.FromMilliseconds(200);
     private static readonly string[] MemoryFields = ["RssAnon", "RssFile", "VmHWM"];
 
-    private readonly RegattaClient[] _readers = [.. Enumerable.Range(0, Connections).Select(_ => Connect(follower))];
-    private readonly long _began = Stopwatch.GetTimestamp();
+    private readonly RegattaClient[] _readers = [.. Enumerable.Range(0, ConnectionCount).Select(_ => Connect(follower))];
+    private readonly long _startedAt = Stopwatch.GetTimestamp();
 
     /// <returns>0: all gates are met; 1: not, or a call has failed; 2: wrong arguments.</returns>
     public static async Task<int> RunAsync(string[] arguments)
@@ -45,10 +45,10 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
         try
         {
             await using RegattaSite leader = new(Path.GetFullPath(program), new(Nodes: 1));
-            await leader.SpreadAsync(Tables);
+            await leader.PrepareSpreadLoadAsync(TableCount);
             using RegattaClient writer = Connect(leader);
             EdgeRange[] ranges = await FillAsync(writer, mebibytes);
-            await using RegattaSite follower = new(leader.Program, new SiteShape(Nodes: 1, Follows: leader).InContainer(LimitMiB))
+            await using RegattaSite follower = new(leader.Program, new SiteSpec(Nodes: 1, Upstream: leader).InContainer(LimitMiB))
             {
                 StartTimeout = TimeSpan.FromMinutes(10),
             };
@@ -76,10 +76,10 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
 
     private static async Task<EdgeRange[]> FillAsync(RegattaClient writer, int mebibytes)
     {
-        int keys = (int)Math.Ceiling(mebibytes * 1024.0 / Watches);
-        Console.WriteLine($"Writing {keys * Watches:N0} keys at the leader site");
+        int keys = (int)Math.Ceiling(mebibytes * 1024.0 / WatchCount);
+        Console.WriteLine($"Writing {keys * WatchCount:N0} keys at the leader site");
         EdgeRange[] ranges =
-            [.. Enumerable.Range(0, Watches).Select(one => new EdgeRange(RegattaSite.TableName(one % Tables), $"{one:D3}/", keys))];
+            [.. Enumerable.Range(0, WatchCount).Select(i => new EdgeRange(RegattaSite.TableName(i % TableCount), $"{i:D3}/", keys))];
         await Parallel.ForEachAsync(
             ranges.OrderBy(static range => range.Table), async (range, token) => await range.FillAsync(writer, token));
         return ranges;
@@ -88,20 +88,20 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
     private async Task<bool> RunAsync(TimeSpan duration)
     {
         Dictionary<string, long> revisions = ranges.GroupBy(static range => range.Table)
-            .ToDictionary(static table => table.Key, static table => table.Max(static range => range.FilledAt));
+            .ToDictionary(static table => table.Key, static table => table.Max(static range => range.FillRevision));
         await PrintMemoryDuringAsync("fetch", FetchAsync(revisions), TimeSpan.FromSeconds(5));
-        using CancellationTokenSource ending = new();
+        using CancellationTokenSource stop = new();
         Task[] watches =
-            [.. ranges.Select((range, one) => range.WatchAsync(_readers[one % Connections], revisions[range.Table] + 1, ending.Token))];
+            [.. ranges.Select((range, i) => range.WatchAsync(_readers[i % ConnectionCount], revisions[range.Table] + 1, stop.Token))];
         await PrintMemoryDuringAsync("steady", SteadyAsync(duration, Task.WhenAny(watches).Unwrap()), TimeSpan.FromMinutes(1));
         long missing = 0;
         foreach (EdgeRange range in ranges)
             missing += await range.CountMissingAsync(_readers[0]);
-        await ending.CancelAsync();
+        await stop.CancelAsync();
         await Task.WhenAll(watches).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
         Report report = new(hasGates: true);
-        Report.Begin("follower node", "");
+        Report.PrintHeader("follower node", "");
         report.Add("highest resident memory, MiB", ProcessStatus.MiB(follower.Pids[0], "VmHWM"), Gate.AtMost(LimitMiB));
         report.Add("missing keys", missing, Gate.AtMost(0));
         report.Add("watches with missing or wrong events", ranges.Count(static range => !range.HasAllEvents), Gate.AtMost(0));
@@ -111,7 +111,7 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
     private async Task FetchAsync(Dictionary<string, long> revisions)
     {
         foreach ((string table, long revision) in revisions)
-            await follower.UntilServedAsync(table, revision);
+            await follower.WaitForRevisionAsync(table, revision);
     }
 
     /// <param name="watches">Completes only if a watch fails.</param>
@@ -122,9 +122,9 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
         {
             if (watches.IsCompleted)
                 await watches;
-            await ranges[put % Watches].PutAsync(writer);
+            await ranges[put % WatchCount].PutAsync(writer);
             foreach (EdgeRange range in Random.Shared.GetItems(ranges, GetsPerPut))
-                await range.GetAsync(_readers[put % Connections]);
+                await range.GetAsync(_readers[put % ConnectionCount]);
         }
 
         // The last events get ten seconds to arrive.
@@ -138,7 +138,7 @@ internal sealed class EdgeRun(RegattaClient writer, RegattaSite follower, EdgeRa
         {
             await await Task.WhenAny(work, Task.Delay(interval, TimeProvider.System));
             IEnumerable<string> figures = MemoryFields.Select(field => $"{field} {ProcessStatus.MiB(follower.Pids[0], field):F0} MiB");
-            Console.WriteLine($"{Stopwatch.GetElapsedTime(_began).TotalSeconds,5:F0} s, {phase}: {string.Join(", ", figures)}");
+            Console.WriteLine($"{Stopwatch.GetElapsedTime(_startedAt).TotalSeconds,5:F0} s, {phase}: {string.Join(", ", figures)}");
             if (follower.Log.FirstOrDefault(static line => line.Contains(" crit: ", StringComparison.Ordinal)) is { } failure)
                 throw new IOException($"the follower node has failed: {failure}");
         }

@@ -10,23 +10,23 @@ internal sealed class Arrivals
 
     public void Add(int table, long revision)
     {
-        Arrival change = Of(table, revision);
-        Volatile.Write(ref change.Last, Stopwatch.GetTimestamp());
-        Interlocked.Increment(ref change.Followers);
+        Arrival change = GetOrAdd(table, revision);
+        Volatile.Write(ref change.LastAt, Stopwatch.GetTimestamp());
+        Interlocked.Increment(ref change.FollowerCount);
     }
 
     /// <returns>The timestamp at which the last of so many followers got a change; null if some still lack it.</returns>
-    public long? Everywhere(int table, long revision, int followers)
+    public long? FindLastArrival(int table, long revision, int followers)
     {
-        Arrival change = Of(table, revision);
-        return Volatile.Read(ref change.Followers) >= followers ? Volatile.Read(ref change.Last) : null;
+        Arrival change = GetOrAdd(table, revision);
+        return Volatile.Read(ref change.FollowerCount) >= followers ? Volatile.Read(ref change.LastAt) : null;
     }
 
-    private Arrival Of(int table, long revision) => _changes.GetOrAdd((table, revision), static _ => new Arrival());
+    private Arrival GetOrAdd(int table, long revision) => _changes.GetOrAdd((table, revision), static _ => new Arrival());
 
     private sealed class Arrival
     {
-        public int Followers;
-        public long Last;
+        public int FollowerCount;
+        public long LastAt;
     }
 }

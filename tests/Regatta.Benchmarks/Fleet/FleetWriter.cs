@@ -37,7 +37,7 @@ internal sealed class FleetWriter(IPEndPoint node) : IAsyncDisposable
     {
         using GrpcChannel channel = GrpcChannel.ForAddress(address);
         while (await Console.In.ReadLineAsync() is { } line)
-            Console.WriteLine(JsonSerializer.Serialize(await PutAllAsync(new(channel), JsonSerializer.Deserialize<Order>(line))));
+            Console.WriteLine(JsonSerializer.Serialize(await PutAllAsync(new(channel), JsonSerializer.Deserialize<WriteJob>(line))));
         return 0;
     }
 
@@ -45,7 +45,7 @@ internal sealed class FleetWriter(IPEndPoint node) : IAsyncDisposable
     /// <exception cref="IOException">A put has failed.</exception>
     public async Task<TimedWrite[]> WriteAsync(int tables, int rate, int seconds)
     {
-        await _child.StandardInput.WriteLineAsync(JsonSerializer.Serialize(new Order(tables, rate, seconds)));
+        await _child.StandardInput.WriteLineAsync(JsonSerializer.Serialize(new WriteJob(tables, rate, seconds)));
         string results = await _child.StandardOutput.ReadLineAsync() ?? throw new IOException("the writer has ended");
         return JsonSerializer.Deserialize<TimedWrite[]>(results)!;
     }
@@ -57,15 +57,15 @@ internal sealed class FleetWriter(IPEndPoint node) : IAsyncDisposable
         _child.Dispose();
     }
 
-    private static async Task<TimedWrite[]> PutAllAsync(KV.KVClient client, Order order)
+    private static async Task<TimedWrite[]> PutAllAsync(KV.KVClient client, WriteJob job)
     {
-        (int tables, int rate, int seconds) = order;
+        (int tables, int rate, int seconds) = job;
         List<Task<TimedWrite>> writes = [];
         Task end = Task.Delay(TimeSpan.FromSeconds(seconds), TimeProvider.System);
-        for (long began = Stopwatch.GetTimestamp(); writes.Count < rate * seconds; writes.Add(PutAsync(client, writes.Count % tables)))
+        for (long startedAt = Stopwatch.GetTimestamp(); writes.Count < rate * seconds; writes.Add(PutAsync(client, writes.Count % tables)))
         {
-            if (TimeSpan.FromSeconds(writes.Count) / rate - Stopwatch.GetElapsedTime(began) is { Ticks: > 0 } early)
-                await Task.Delay(early, TimeProvider.System);
+            if (TimeSpan.FromSeconds(writes.Count) / rate - Stopwatch.GetElapsedTime(startedAt) is { Ticks: > 0 } delay)
+                await Task.Delay(delay, TimeProvider.System);
         }
 
         await end;
@@ -74,10 +74,10 @@ internal sealed class FleetWriter(IPEndPoint node) : IAsyncDisposable
 
     private static async Task<TimedWrite> PutAsync(KV.KVClient client, int table)
     {
-        long sent = Stopwatch.GetTimestamp();
+        long sentAt = Stopwatch.GetTimestamp();
         PutResponse reply = await client.PutAsync(new() { Table = NameOf(table), Key = Key, Value = Value });
-        return new TimedWrite(table, (long)reply.Header.Revision, sent, Stopwatch.GetElapsedTime(sent));
+        return new TimedWrite(table, (long)reply.Header.Revision, sentAt, Stopwatch.GetElapsedTime(sentAt));
     }
 
-    private readonly record struct Order(int Tables, int Rate, int Seconds);
+    private readonly record struct WriteJob(int Tables, int Rate, int Seconds);
 }

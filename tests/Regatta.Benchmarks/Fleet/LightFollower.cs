@@ -35,7 +35,7 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
     };
 
     /// <summary>How often a stream has started to deliver the first table.</summary>
-    public int Connections { get; private set; }
+    public int ConnectionCount { get; private set; }
 
     /// <summary>Runs until it is cancelled.</summary>
     /// <exception cref="InvalidDataException">A revision was missed or repeated.</exception>
@@ -44,9 +44,9 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
         // Sites do not probe and report in step.
         await Task.Delay(ReportInterval * Random.Shared.NextDouble(), Time, stopping);
         using ChannelSet channel = new([upstream], Settings);
-        using FollowClient client = new(channel, Time);
+        using ReplicationStreamClient client = new(channel, Time);
         await Task.WhenAll([
-            RepeatAsync(() => client.ProbeAsync(stopping), ProbeInterval, stopping),
+            RepeatAsync(() => client.ProbeWatermarksAsync(stopping), ProbeInterval, stopping),
             ReportAsync(channel, stopping),
             .. Enumerable.Range(0, tables).Select(table => PullAsync(client, table, stopping)),
         ]);
@@ -67,7 +67,7 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
         }
     }
 
-    private Task PullAsync(FollowClient client, int table, CancellationToken stopping)
+    private Task PullAsync(ReplicationStreamClient client, int table, CancellationToken stopping)
     {
         // The upstream's refusal tells the real incarnation.
         FeedPosition position = new(1, new Incarnation(Guid.NewGuid(), 0), Chain: null);
@@ -76,17 +76,17 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
         async Task FollowAsync()
         {
             int items = 0;
-            await foreach (PulledItem pulled in client.PullAsync(RegattaSite.TableName(table), position, stopping))
+            await foreach (PulledItem pulled in client.PullTableChangesAsync(RegattaSite.TableName(table), position, stopping))
             {
                 if (pulled.Item is FeedItem.Diverged diverged)
-                    position = position with { Incarnation = diverged.Theirs };
+                    position = position with { Incarnation = diverged.LeaderIncarnation };
                 else if (table == 0 && items++ == 0)
-                    Connections++;
-                foreach (RevisedCommand change in (pulled.Item as FeedItem.Commands)?.Items ?? [])
+                    ConnectionCount++;
+                foreach (RevisionedCommand change in (pulled.Item as FeedItem.Commands)?.Items ?? [])
                 {
-                    if (change.Revision != position.Next)
-                        throw new InvalidDataException($"{name} got revision {change.Revision} instead of {position.Next}");
-                    position = position with { Next = change.Revision + 1 };
+                    if (change.Revision != position.NextRevision)
+                        throw new InvalidDataException($"{name} got revision {change.Revision} instead of {position.NextRevision}");
+                    position = position with { NextRevision = change.Revision + 1 };
                     arrivals.Add(table, change.Revision);
                 }
             }
@@ -95,17 +95,18 @@ internal sealed class LightFollower(string name, Uri upstream, int tables, Arriv
 
     private Task ReportAsync(ChannelSet channel, CancellationToken stopping)
     {
-        LatestReports reports = new(Time);
-        ReportSender sender = new(
+        HealthReportCache reports = new(Time);
+        HealthReportSender sender = new(
             reports,
             (batch, token) => new MetadataClient(channel.Current.Invoker).SendReportsAsync(batch, cancellationToken: token).ResponseAsync,
             Time);
-        SiteReport own = new() { Id = CommandMessages.Id(Guid.NewGuid()), Name = name, Endpoint = name, Nodes = 1, NodesConnected = 1 };
+        SiteReport report = new() { Id = CommandMessages.Id(Guid.NewGuid()), Name = name, Endpoint = name, Nodes = 1, NodesConnected = 1 };
         return RepeatAsync(SendAsync, ReportInterval, stopping);
 
         Task SendAsync()
         {
-            sender.AddOwn(new(own) { AgeMs = 0, Tables = (uint)tables, StalenessMs = (ulong)Random.Shared.Next(200, 400) }, reports.Now);
+            sender.AddLocal(
+                new(report) { AgeMs = 0, Tables = (uint)tables, StalenessMs = (ulong)Random.Shared.Next(200, 400) }, reports.Uptime);
             return sender.SendAsync(stopping);
         }
     }

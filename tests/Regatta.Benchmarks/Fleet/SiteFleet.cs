@@ -10,18 +10,18 @@ namespace Regatta.Benchmarks.Fleet;
 /// <summary>A leader site and its followers, each of one node, and a client that writes to all tables in turn. Not thread-safe.</summary>
 internal sealed class SiteFleet : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
+    private static readonly TimeSpan PropagationTimeout = TimeSpan.FromMinutes(2);
 
     private readonly List<RegattaSite> _sites = [];
     private readonly List<Task> _observers = [];
     private readonly Arrivals _arrivals = new();
     private readonly CancellationTokenSource _stopping = new();
     private readonly FleetWriter _writer;
-    private int _tables = 1;
+    private int _tableCount = 1;
 
     public SiteFleet(string program)
     {
-        _sites.Add(new RegattaSite(program, new SiteShape(Nodes: 1)));
+        _sites.Add(new RegattaSite(program, new SiteSpec(Nodes: 1)));
         _writer = new FleetWriter(Leader.Endpoints[0]);
     }
 
@@ -30,60 +30,60 @@ internal sealed class SiteFleet : IAsyncDisposable
     /// <summary>Completes when all sites serve so many tables.</summary>
     public async Task CreateTablesAsync(int tables)
     {
-        _tables = tables;
+        _tableCount = tables;
         foreach (RegattaSite site in _sites)
-            await site.SpreadAsync(tables);
+            await site.PrepareSpreadLoadAsync(tables);
     }
 
     /// <summary>Starts real nodes, spread over the upstreams, and waits until they serve all tables.</summary>
     public async Task<RegattaSite[]> AddSitesAsync(int count, params RegattaSite[] upstreams)
     {
-        foreach (int[] some in Enumerable.Range(0, count).Chunk(Environment.ProcessorCount))
+        foreach (int[] batch in Enumerable.Range(0, count).Chunk(Environment.ProcessorCount))
         {
-            foreach (int i in some)
+            foreach (int i in batch)
             {
                 // In a real fleet, followers do not compete for the processors of the sites above them.
-                SiteShape shape = new(Nodes: 1, Follows: upstreams[i % upstreams.Length]) { Niceness = upstreams[0] == Leader ? 15 : 19 };
+                SiteSpec shape = new(Nodes: 1, Upstream: upstreams[i % upstreams.Length]) { Niceness = upstreams[0] == Leader ? 15 : 19 };
                 _sites.Add(new RegattaSite(Leader.Program, shape with { Options = [$"--site-name=site-{_sites.Count}"] }));
             }
 
-            await CreateTablesAsync(_tables);
+            await CreateTablesAsync(_tableCount);
         }
 
         return [.. _sites[^count..]];
     }
 
-    /// <summary>Starts light followers, spread over the upstreams. They count in <see cref="PropagationAsync"/>.</summary>
+    /// <summary>Starts light followers, spread over the upstreams. They count in <see cref="MeasurePropagationAsync"/>.</summary>
     public LightFollower[] AddLightFollowers(int count, params RegattaSite[] upstreams)
     {
         LightFollower[] added = [.. Enumerable.Range(0, count)
-            .Select(i => new LightFollower($"light-{i}", upstreams[i % upstreams.Length].AddressForSites, _tables, _arrivals))];
+            .Select(i => new LightFollower($"light-{i}", upstreams[i % upstreams.Length].ReplicationAddress, _tableCount, _arrivals))];
         _observers.AddRange(added.Select(follower => follower.RunAsync(_stopping.Token)));
         return added;
     }
 
-    /// <summary>Watches all tables of these sites, so that they count in <see cref="PropagationAsync"/>.</summary>
+    /// <summary>Watches all tables of these sites, so that they count in <see cref="MeasurePropagationAsync"/>.</summary>
     public void Watch(IEnumerable<RegattaSite> sites) => _observers.AddRange(sites.Select(site => WatchAsync(site, _stopping.Token)));
 
     /// <inheritdoc cref="FleetWriter.WriteAsync"/>
-    public Task<TimedWrite[]> WriteAsync(int rate, int seconds) => _writer.WriteAsync(_tables, rate, seconds);
+    public Task<TimedWrite[]> WriteAsync(int rate, int seconds) => _writer.WriteAsync(_tableCount, rate, seconds);
 
     /// <summary>The times from each request until the last watched site or light follower had the change.</summary>
     /// <exception cref="TimeoutException">A change has not arrived everywhere.</exception>
-    public async Task<LatencyHistogram> PropagationAsync(TimedWrite[] writes)
+    public async Task<LatencyHistogram> MeasurePropagationAsync(TimedWrite[] writes)
     {
         LatencyHistogram times = new();
         foreach (TimedWrite write in writes)
         {
-            long? arrived;
-            while ((arrived = _arrivals.Everywhere(write.Table, write.Revision, _observers.Count)) is null)
+            long? arrivedAt;
+            while ((arrivedAt = _arrivals.FindLastArrival(write.Table, write.Revision, _observers.Count)) is null)
             {
                 await await Task.WhenAny(_observers.Append(Task.Delay(TimeSpan.FromMilliseconds(100), TimeProvider.System)));
-                if (Stopwatch.GetElapsedTime(write.Sent) > Patience)
+                if (Stopwatch.GetElapsedTime(write.Sent) > PropagationTimeout)
                     throw new TimeoutException($"revision {write.Revision} of table {write.Table} has not arrived everywhere");
             }
 
-            times.Add(Stopwatch.GetElapsedTime(write.Sent, arrived.Value));
+            times.Add(Stopwatch.GetElapsedTime(write.Sent, arrivedAt.Value));
         }
 
         return times;
@@ -110,14 +110,14 @@ internal sealed class SiteFleet : IAsyncDisposable
     {
         using GrpcChannel channel = GrpcChannel.ForAddress($"http://{site.Endpoints[0]}");
         using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch(cancellationToken: stopping);
-        for (int table = 0; table < _tables; table++)
+        for (int table = 0; table < _tableCount; table++)
         {
             CreateWatch watch =
                 new() { WatchId = (uint)table + 1, Table = FleetWriter.NameOf(table), Key = FleetWriter.Key, StartRevision = 1 };
             await call.RequestStream.WriteAsync(new WatchRequest { Create = watch }, stopping);
         }
 
-        long[] revisions = new long[_tables];
+        long[] revisions = new long[_tableCount];
         await foreach (WatchResponse message in call.ResponseStream.ReadAllAsync(stopping))
         {
             int table = (int)message.WatchId - 1;

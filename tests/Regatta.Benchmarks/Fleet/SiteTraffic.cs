@@ -14,11 +14,12 @@ internal sealed partial class SiteTraffic(Dictionary<string, long> connections)
         string sockets = await Site.RunAsync("ss", "-tinpHO", "state", "established", $"sport != :{site.Endpoints[0].Port}");
         return new(sockets.Split('\n').Where(line => line.Contains($"pid={site.Pids[0]},", StringComparison.Ordinal)).ToDictionary(
             static line => string.Join(' ', line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[2..4]),
-            static line => Counters().Matches(line).Sum(static one => long.Parse(one.Groups[1].ValueSpan, CultureInfo.InvariantCulture))));
+            static line =>
+                Counters().Matches(line).Sum(static match => long.Parse(match.Groups[1].ValueSpan, CultureInfo.InvariantCulture))));
     }
 
     /// <summary>Leaves out connections that have closed meanwhile.</summary>
-    public long BytesSince(SiteTraffic before) => _connections.Sum(one => one.Value - before._connections.GetValueOrDefault(one.Key));
+    public long BytesSince(SiteTraffic before) => _connections.Sum(pair => pair.Value - before._connections.GetValueOrDefault(pair.Key));
 
     [GeneratedRegex(@"bytes_(?:acked|received):(\d+)")]
     private static partial Regex Counters();

@@ -18,12 +18,12 @@ internal sealed class CheckingReader : IAsyncDisposable
     /// <param name="first">The number of the first key that must exist.</param>
     public CheckingReader(RegattaSite site, Dataset dataset, int first) => _reading = ReadAsync(site, dataset, first);
 
-    public long Reads { get; private set; }
+    public long ReadCount { get; private set; }
 
     /// <summary>Reads that returned another value, or none.</summary>
-    public long Wrong { get; private set; }
+    public long MismatchCount { get; private set; }
 
-    public long Failed { get; private set; }
+    public long FailureCount { get; private set; }
 
     /// <summary>The duration of the slowest read since the last call.</summary>
     public TimeSpan TakeSlowest() => new(Interlocked.Exchange(ref _slowestTicks, 0));
@@ -38,23 +38,23 @@ internal sealed class CheckingReader : IAsyncDisposable
     {
         using GrpcChannel channel = site.Connect(site.Endpoints[0]);
         KV.KVClient client = new(channel);
-        for (; await _timer.WaitForNextTickAsync(); Reads++)
+        for (; await _timer.WaitForNextTickAsync(); ReadCount++)
         {
             int number = Random.Shared.Next(first, dataset.Keys);
-            long began = Stopwatch.GetTimestamp();
+            long startedAt = Stopwatch.GetTimestamp();
             try
             {
                 RangeResponse reply = await client.RangeAsync(
                     new() { Table = ByteString.CopyFromUtf8("default"), Key = Dataset.Key(number) }, deadline: LoadBenchmark.Deadline());
-                Wrong += reply.Kvs is [var record] && record.Value == dataset.Value(number) ? 0 : 1;
+                MismatchCount += reply.Kvs is [var record] && record.Value == dataset.Value(number) ? 0 : 1;
             }
             catch (RpcException e)
             {
-                if (Failed++ < 10)
+                if (FailureCount++ < 10)
                     await Console.Error.WriteLineAsync($"a read at {site.Endpoints[0]} failed: {e.Status.Detail}");
             }
 
-            Volatile.Write(ref _slowestTicks, Math.Max(Volatile.Read(ref _slowestTicks), Stopwatch.GetElapsedTime(began).Ticks));
+            Volatile.Write(ref _slowestTicks, Math.Max(Volatile.Read(ref _slowestTicks), Stopwatch.GetElapsedTime(startedAt).Ticks));
         }
     }
 }

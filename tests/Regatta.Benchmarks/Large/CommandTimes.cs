@@ -9,23 +9,23 @@ namespace Regatta.Benchmarks.Large;
 internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int keys, string work)
 {
     private const int MaxStagedKeys = 2_000_000;
-    private const string Count = "kv get --all --count-only -o simple --consistency site";
+    private const string CountCommand = "kv get --all --count-only -o simple --consistency site";
 
     private readonly Dataset _dataset = new(keys, IsShuffled: true);
 
     /// <summary>A power of ten, so that the first keys of this number have a prefix of their own.</summary>
-    private readonly int _deleted = (int)Math.Pow(10, Math.Floor(Math.Log10(keys)) - 1);
+    private readonly int _deletedKeys = (int)Math.Pow(10, Math.Floor(Math.Log10(keys)) - 1);
     private CheckingReader[] _readers = [];
     private int _failures;
 
     public static async Task RunAsync(string program, int keys, Report report)
     {
-        TimeSpan patience = TimeSpan.FromMinutes(30);
-        await using RegattaSite leader = new(program, new(Nodes: 1) { Options = ["--site-name=eu"] }) { StartTimeout = patience };
-        await leader.AtLeaderAsync();
+        TimeSpan timeout = TimeSpan.FromMinutes(30);
+        await using RegattaSite leader = new(program, new(Nodes: 1) { Options = ["--site-name=eu"] }) { StartTimeout = timeout };
+        await leader.PrepareLeaderLoadAsync();
         await using RegattaSite follower =
-            new(program, new(Nodes: 1, Follows: leader) { Options = ["--site-name=us"] }) { StartTimeout = patience };
-        await follower.AtLeaderAsync();
+            new(program, new(Nodes: 1, Upstream: leader) { Options = ["--site-name=us"] }) { StartTimeout = timeout };
+        await follower.PrepareLeaderLoadAsync();
         DirectoryInfo work = Directory.CreateTempSubdirectory("regatta-bench-");
         try
         {
@@ -43,10 +43,11 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
         await StepAsync("`import --replace`, random order", () => _dataset.PipeAsync(leader, "import - --replace --yes"));
         await StepAsync("until the follower site serves it", () => follower.CatchUpAsync(leader));
         await RestartToScrubAsync();
-        Task<TimeSpan> scrub = TimeAsync(UntilScrubbedAsync);
+        Task<TimeSpan> scrub = TimeAsync(WaitForScrubAsync);
 
-        await using CheckingReader near = new(leader, _dataset, _deleted), far = new(follower, _dataset, _deleted);
-        _readers = [near, far];
+        await using CheckingReader leaderReader = new(leader, _dataset, _deletedKeys), followerReader =
+            new(follower, _dataset, _deletedKeys);
+        _readers = [leaderReader, followerReader];
         await ReadAllAsync();
         await ChangeAsync();
         // A scrub skips the files that a purge or a restore has replaced.
@@ -54,9 +55,9 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
         await RewriteAsync();
 
         Console.WriteLine();
-        Report.Begin($"{near.Reads + far.Reads:N0} gets", "");
-        report.Add("gets with a wrong value", near.Wrong + far.Wrong, Gate.AtMost(0));
-        report.Add("gets that failed", near.Failed + far.Failed, Gate.AtMost(0));
+        Report.PrintHeader($"{leaderReader.ReadCount + followerReader.ReadCount:N0} gets", "");
+        report.Add("gets with a wrong value", leaderReader.MismatchCount + followerReader.MismatchCount, Gate.AtMost(0));
+        report.Add("gets that failed", leaderReader.FailureCount + followerReader.FailureCount, Gate.AtMost(0));
         report.Add("steps that failed", _failures, Gate.AtMost(0));
     }
 
@@ -70,8 +71,8 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
         }
 
         await StepAsync("`table hash`", () => ShellAsync(leader, "table hash default"));
-        await StepAsync("a count", () => ShellAsync(leader, Count, $"| grep -x {keys}"));
-        await StepAsync("a second count", () => ShellAsync(leader, Count, $"| grep -x {keys}"));
+        await StepAsync("a count", () => ShellAsync(leader, CountCommand, $"| grep -x {keys}"));
+        await StepAsync("a second count", () => ShellAsync(leader, CountCommand, $"| grep -x {keys}"));
         await StepAsync("`export`", () => ShellAsync(leader, "export", $"| wc -l | grep -x {keys}"));
         await StepAsync("`diff` of the two sites", () => ShellAsync(leader, $"diff --to-endpoints {follower.Endpoints[0]}"));
         await StepAsync("`backup create`", () => ShellAsync(leader, $"backup create {work}/backup"));
@@ -80,12 +81,12 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
 
     private async Task ChangeAsync()
     {
-        string prefix = Dataset.Key(_deleted - 1).ToStringUtf8().TrimEnd('9');
-        await StepAsync($"`kv del --prefix`, {_deleted:N0} keys", () => ShellAsync(leader, $"kv del --prefix {prefix} --yes"));
+        string prefix = Dataset.Key(_deletedKeys - 1).ToStringUtf8().TrimEnd('9');
+        await StepAsync($"`kv del --prefix`, {_deletedKeys:N0} keys", () => ShellAsync(leader, $"kv del --prefix {prefix} --yes"));
         await StepAsync("until the follower site has that", () => follower.CatchUpAsync(leader));
         await StepAsync("`site promote`", () => ShellAsync(follower, "site promote"));
         await StepAsync("a write at the old leader site", () => ShellAsync(leader, "kv put promoted yes"));
-        await StepAsync("a count at the new leader site", () => ShellAsync(follower, Count, $"| grep -x {keys - _deleted + 1}"));
+        await StepAsync("a count at the new leader site", () => ShellAsync(follower, CountCommand, $"| grep -x {keys - _deletedKeys + 1}"));
     }
 
     /// <summary>Runs after the promotion, so the sites have swapped roles.</summary>
@@ -100,7 +101,7 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
             await leader.AddNodeAsync();
             await leader.CatchUpAsync(follower);
         });
-        await StepAsync("a count of the restored table", () => ShellAsync(leader, Count, $"| grep -x {keys}"));
+        await StepAsync("a count of the restored table", () => ShellAsync(leader, CountCommand, $"| grep -x {keys}"));
     }
 
     /// <summary>A node that does not know when it last scrubbed begins at its start.</summary>
@@ -111,7 +112,7 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
         await leader.RevisionAsync();
     }
 
-    private async Task UntilScrubbedAsync()
+    private async Task WaitForScrubAsync()
     {
         while (!leader.Log.Any(static line => line.Contains("Scrub finished", StringComparison.Ordinal)))
             await Task.Delay(TimeSpan.FromSeconds(1), TimeProvider.System);
@@ -149,8 +150,8 @@ internal sealed class CommandTimes(RegattaSite leader, RegattaSite follower, int
 
     private static async Task<TimeSpan> TimeAsync(Func<Task> step)
     {
-        long began = Stopwatch.GetTimestamp();
+        long startedAt = Stopwatch.GetTimestamp();
         await step();
-        return Stopwatch.GetElapsedTime(began);
+        return Stopwatch.GetElapsedTime(startedAt);
     }
 }

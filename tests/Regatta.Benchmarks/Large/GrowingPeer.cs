@@ -13,7 +13,7 @@ internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
     private const int PutsPerTransaction = 125;
     private const int Writers = 16;
 
-    private readonly Stopwatch _loading = new();
+    private readonly Stopwatch _loadTimer = new();
     private int _claimed;
     private bool _isFull;
 
@@ -23,22 +23,22 @@ internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
 
     public int Keys { get; private set; }
 
-    public TimeSpan LoadTime => _loading.Elapsed;
+    public TimeSpan LoadTime => _loadTimer.Elapsed;
 
     /// <returns>False if the time or the memory was used up first.</returns>
     public async Task<bool> GrowAsync(int keys)
     {
         Dataset dataset = new(keys);
-        using GrpcChannel channel = site.Connect((await site.AtLeaderAsync()).Endpoints[0]);
-        _loading.Start();
+        using GrpcChannel channel = site.Connect((await site.PrepareLeaderLoadAsync()).Endpoints[0]);
+        _loadTimer.Start();
         await Task.WhenAll(Enumerable.Range(0, Writers).Select(_ => WriteAsync()));
-        _loading.Stop();
+        _loadTimer.Stop();
         Keys = _claimed = Math.Min(_claimed, keys);
         return Keys == keys;
 
         async Task WriteAsync()
         {
-            while (MayLoad(Volatile.Read(ref _claimed))
+            while (CanLoad(Volatile.Read(ref _claimed))
                 && Interlocked.Add(ref _claimed, PutsPerTransaction) - PutsPerTransaction is var first && first < keys)
             {
                 IEnumerable<int> numbers = Enumerable.Range(first, Math.Min(PutsPerTransaction, keys - first));
@@ -49,7 +49,7 @@ internal sealed class GrowingPeer(string name, Site site, TimeSpan budget)
     }
 
     // etcd would exhaust the machine before its time is up.
-    private bool MayLoad(int claimed)
+    private bool CanLoad(int claimed)
     {
         if (claimed % 10_000 == 0 && ProcessStatus.MiB(site.Pids[0], "RssAnon") > GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 2 >> 20)
             _isFull = true;

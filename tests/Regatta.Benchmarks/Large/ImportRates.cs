@@ -15,7 +15,7 @@ internal static class ImportRates
         Cost[] costs = await MeasureAsync(
             program, (shuffled, ""), (shuffled with { IsUpdated = true }, "--prune --yes"), (sorted, "--replace --yes"));
         (Cost plain, Cost prune, Cost replace) = (costs[0], costs[1], costs[2]);
-        Report.Begin($"{keys:N0} records", "against");
+        Report.PrintHeader($"{keys:N0} records", "against");
         report.Add("`import`, records a second, against the baseline", (plain.Rate, old.Rate), Gate.RatioAtLeast(4));
         report.Add("`import --replace`, sorted", (replace.Rate, old.Rate), Gate.RatioAtLeast(15));
         report.Add("`import --prune`, 1 % changed", (prune.Rate, old.Rate));
@@ -27,19 +27,19 @@ internal static class ImportRates
     private static async Task<Cost[]> MeasureAsync(string program, params (Dataset Records, string Options)[] imports)
     {
         await using RegattaSite leader = new(program, new(Nodes: 1));
-        await leader.AtLeaderAsync();
-        await using RegattaSite follower = new(program, new(Nodes: 1, Follows: leader));
-        await follower.AtLeaderAsync();
+        await leader.PrepareLeaderLoadAsync();
+        await using RegattaSite follower = new(program, new(Nodes: 1, Upstream: leader));
+        await follower.PrepareLeaderLoadAsync();
         string file = Path.Combine(leader.Directory, "records.jsonl");
         List<Cost> costs = [];
         foreach ((Dataset records, string options) in imports)
         {
             records.WriteTo(File.Create(file));
             SiteTraffic before = await SiteTraffic.ReadAsync(leader);
-            long began = Stopwatch.GetTimestamp();
+            long startedAt = Stopwatch.GetTimestamp();
             await Site.RunAsync([.. leader.Command($"import {options}"), file]);
             await follower.CatchUpAsync(leader);
-            double rate = records.Keys / Stopwatch.GetElapsedTime(began).TotalSeconds;
+            double rate = records.Keys / Stopwatch.GetElapsedTime(startedAt).TotalSeconds;
             costs.Add(new(rate, (await SiteTraffic.ReadAsync(leader)).BytesSince(before) / 1e3));
         }
 

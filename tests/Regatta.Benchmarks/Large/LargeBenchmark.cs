@@ -7,7 +7,7 @@ namespace Regatta.Benchmarks.Large;
 /// <summary>The options of <c>large</c>.</summary>
 internal sealed record LargeOptions(
     string Regatta = "", string? Baseline = null, string? Etcd = null, string? GoRegatta = null, int? Keys = null, int LoadSeconds = 600,
-    string Pictures = "artifacts/bench");
+    string ChartDirectory = "artifacts/bench");
 
 /// <summary>Measures large tables, see <see cref="Usage"/>.</summary>
 internal static class LargeBenchmark
@@ -59,13 +59,13 @@ internal static class LargeBenchmark
     private static LargeOptions Parse(IEnumerable<string> arguments) =>
         arguments.Chunk(2).Aggregate(new LargeOptions(), static (options, pair) => pair switch
         {
-            ["--keys", var count] => options with { Keys = Positive(count) },
-            ["--regatta", var path] => options with { Regatta = ProgramAt(path) },
-            ["--baseline", var path] => options with { Baseline = ProgramAt(path) },
-            ["--load-seconds", var count] => options with { LoadSeconds = Positive(count) },
-            ["--etcd", var path] => options with { Etcd = ProgramAt(path) },
-            ["--go-regatta", var path] => options with { GoRegatta = ProgramAt(path) },
-            ["--pictures", var path] => options with { Pictures = path },
+            ["--keys", var count] => options with { Keys = ParsePositive(count) },
+            ["--regatta", var path] => options with { Regatta = ResolveProgram(path) },
+            ["--baseline", var path] => options with { Baseline = ResolveProgram(path) },
+            ["--load-seconds", var count] => options with { LoadSeconds = ParsePositive(count) },
+            ["--etcd", var path] => options with { Etcd = ResolveProgram(path) },
+            ["--go-regatta", var path] => options with { GoRegatta = ResolveProgram(path) },
+            ["--pictures", var path] => options with { ChartDirectory = path },
             _ => throw new FormatException($"{pair[0]} is not an option of large, or lacks its value"),
         });
 }

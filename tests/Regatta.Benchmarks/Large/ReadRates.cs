@@ -9,9 +9,9 @@ namespace Regatta.Benchmarks.Large;
 /// <summary>Measures random gets by table size. All stores of one size take turns with a small table, to cancel out noise.</summary>
 internal sealed class ReadRates(LargeOptions options, Report report)
 {
-    private const string Full = "Regatta";
-    private const string Edge = "Regatta, 192 MiB";
-    private const int FewKeys = 20_000;
+    private const string FullNodeName = "Regatta";
+    private const string EdgeNodeName = "Regatta, 192 MiB";
+    private const int SmallTableKeys = 20_000;
     private const int Callers = 64;
     private const int Rounds = 3;
 
@@ -24,13 +24,13 @@ internal sealed class ReadRates(LargeOptions options, Report report)
 
     public async Task RunAsync(int maxKeys)
     {
-        Report.Begin("gets a second", "against");
+        Report.PrintHeader("gets a second", "against");
         try
         {
             await StartPeersAsync();
-            await WithTableAsync(FewKeys, async small =>
+            await WithTableAsync(SmallTableKeys, async small =>
             {
-                await MeasureAsync([.. small, .. await GrowPeersAsync(FewKeys)], references: []);
+                await MeasureAsync([.. small, .. await GrowPeersAsync(SmallTableKeys)], references: []);
                 foreach (int keys in Sizes.Where(size => size < maxKeys).Append(maxKeys))
                 {
                     Store[] peers = await GrowPeersAsync(keys);
@@ -75,14 +75,14 @@ internal sealed class ReadRates(LargeOptions options, Report report)
     private async Task WithTableAsync(int keys, Func<Store[], Task> measure)
     {
         await using RegattaSite leader = new(options.Regatta, new(Nodes: 1));
-        await leader.AtLeaderAsync();
+        await leader.PrepareLeaderLoadAsync();
         await new Dataset(keys).PipeAsync(leader, "import - --replace --yes");
-        await using RegattaSite edge = new(options.Regatta, new SiteShape(Nodes: 1, Follows: leader).InContainer(192))
+        await using RegattaSite edge = new(options.Regatta, new SiteSpec(Nodes: 1, Upstream: leader).InContainer(192))
         {
             StartTimeout = TimeSpan.FromMinutes(30),
         };
         await edge.CatchUpAsync(leader);
-        await measure([new(Full, leader, keys), new(Edge, edge, keys)]);
+        await measure([new(FullNodeName, leader, keys), new(EdgeNodeName, edge, keys)]);
     }
 
     private async Task CompareAsync(Store[] large, Store[] small, Store[] peers)
@@ -92,14 +92,14 @@ internal sealed class ReadRates(LargeOptions options, Report report)
         foreach ((Store store, Store reference, double gate) in large.Zip(small, [0.35, 0.25]))
         {
             report.Add(
-                $"{store.Name}, {keys:N0} keys, against {FewKeys:N0}", (rates[store], rates[reference]),
+                $"{store.Name}, {keys:N0} keys, against {SmallTableKeys:N0}", (rates[store], rates[reference]),
                 keys == 50_000_000 ? Gate.RatioAtLeast(gate) : null);
         }
 
         foreach (Store peer in peers)
         {
             report.Add(
-                $"{Full}, {keys:N0} keys, against {peer.Name}", (rates[large[0]], rates[peer]),
+                $"{FullNodeName}, {keys:N0} keys, against {peer.Name}", (rates[large[0]], rates[peer]),
                 keys == 10_000_000 && peer.Site is EtcdSite ? Gate.RatioAtLeast(2) : null);
         }
     }
@@ -109,19 +109,19 @@ internal sealed class ReadRates(LargeOptions options, Report report)
     {
         foreach (Store store in stores)
             await store.GetAsync(TimeSpan.FromSeconds(8));
-        Dictionary<Store, List<double>> runs = stores.Concat(references).ToDictionary(static one => one, static _ => new List<double>());
-        foreach (Store store in Enumerable.Repeat(runs.Keys, Rounds).SelectMany(static all => all))
+        Dictionary<Store, List<double>> runs = stores.Concat(references).ToDictionary(static key => key, static _ => new List<double>());
+        foreach (Store store in Enumerable.Repeat(runs.Keys, Rounds).SelectMany(static round => round))
             runs[store].Add(await store.GetAsync(TimeSpan.FromSeconds(3)));
-        Dictionary<Store, double> rates = runs.ToDictionary(static one => one.Key, static one => Report.Median(one.Value));
+        Dictionary<Store, double> rates = runs.ToDictionary(static pair => pair.Key, static pair => Report.Median(pair.Value));
         foreach (Store store in stores)
         {
             string sizes = $"{store.Site.Usage.MemoryBytes >> 20:N0} MiB of memory, {await store.Site.DiskMiBAsync():N0} of disk";
             report.Add($"{store.Name}, {store.Keys:N0} keys ({sizes})", (rates[store], double.NaN));
-            LineStyle style = store.Name == Full || store.Site is EtcdSite ? LineStyle.Solid : LineStyle.Dash;
-            _chart.Add(store.Name, isOurs: store.Name is Full or Edge, store.Keys, rates[store], style);
+            LineStyle style = store.Name == FullNodeName || store.Site is EtcdSite ? LineStyle.Solid : LineStyle.Dash;
+            _chart.Add(store.Name, isOurs: store.Name is FullNodeName or EdgeNodeName, store.Keys, rates[store], style);
         }
 
-        _chart.Save(options.Pictures, "sizes.svg");
+        _chart.Save(options.ChartDirectory, "sizes.svg");
         return rates;
     }
 
@@ -131,7 +131,8 @@ internal sealed class ReadRates(LargeOptions options, Report report)
         {
             // Before each run, because some virtual machines drop the pages that were idle for a minute.
             await Site.RunAsync("sh", "-c", "find \"$0\" -type f -exec cat {} + >/dev/null 2>&1; sync", Site.Directory);
-            LoadOptions load = await Site.AtLeaderAsync() with { Keys = Keys, Warmup = TimeSpan.FromSeconds(0.3), Duration = duration };
+            LoadOptions load =
+                await Site.PrepareLeaderLoadAsync() with { Keys = Keys, Warmup = TimeSpan.FromSeconds(0.3), Duration = duration };
             return (await new Side(Site, load).RunAsync(LoadOperation.Get, Callers)).PerSecond;
         }
     }

@@ -20,7 +20,7 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
     private readonly byte[] _input = new byte[1 << 20];
 
     /// <summary>Of messages that a frame has ended within.</summary>
-    private readonly Dictionary<uint, byte[]> _rests = [];
+    private readonly Dictionary<uint, byte[]> _partialMessages = [];
     private readonly TaskCompletionSource _created = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _messages;
     private long _events;
@@ -32,7 +32,7 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
     public long Events => Volatile.Read(ref _events);
 
     /// <summary>Runs until cancelled. Blocks.</summary>
-    public void Run(CancellationToken ending)
+    public void Run(CancellationToken token)
     {
         using Socket socket = new(endpoint.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
         socket.Connect(endpoint);
@@ -42,7 +42,7 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
         for (int watch = 0; watch < watches; watch++)
             HttpFrames.WriteStream(_output, (uint)((2 * watch) + 1), headers, [0, 0, 0, 0, (byte)create.Length, .. create]);
         int received = 0;
-        while (!ending.IsCancellationRequested)
+        while (!token.IsCancellationRequested)
         {
             if (_output.WrittenCount > 0)
                 socket.Send(_output.WrittenSpan);
@@ -83,7 +83,7 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
                     _unacknowledged = 0;
                 }
 
-                ReadMessages(stream, _rests.Remove(stream, out byte[]? before) ? [.. before, .. content] : content);
+                ReadMessages(stream, _partialMessages.Remove(stream, out byte[]? before) ? [.. before, .. content] : content);
                 break;
             case HttpFrameKind.Settings or HttpFrameKind.Ping when (flags & HttpFrames.Acknowledgement) == 0:
                 HttpFrames.Write(_output, kind, HttpFrames.Acknowledgement, 0, kind == HttpFrameKind.Ping ? content : []);
@@ -99,23 +99,23 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
         while (content.Length >= PrefixBytes && PrefixBytes + BinaryPrimitives.ReadInt32BigEndian(content[1..]) is var end
             && content.Length >= end)
         {
-            Volatile.Write(ref _events, _events + Count(content[PrefixBytes..end]));
+            Volatile.Write(ref _events, _events + CountEvents(content[PrefixBytes..end]));
             if (++_messages == watches)
                 _created.SetResult();
             content = content[end..];
         }
 
         if (content.Length > 0)
-            _rests[stream] = content.ToArray();
+            _partialMessages[stream] = content.ToArray();
     }
 
     /// <summary>The events of a WatchResponse.</summary>
-    private static int Count(ReadOnlySpan<byte> message)
+    private static int CountEvents(ReadOnlySpan<byte> message)
     {
         int events = 0;
         while (!message.IsEmpty)
         {
-            ulong tag = Number(ref message), value = Number(ref message);
+            ulong tag = ReadVarint(ref message), value = ReadVarint(ref message);
             if ((tag & 7) == (uint)WireFormat.WireType.LengthDelimited)
                 message = message[(int)value..];
             if (tag >> 3 == EventsField)
@@ -125,15 +125,15 @@ internal sealed class FanOutConnection(IPEndPoint endpoint, int watches, ByteStr
         return events;
     }
 
-    private static ulong Number(ref ReadOnlySpan<byte> message)
+    private static ulong ReadVarint(ref ReadOnlySpan<byte> message)
     {
         ulong number = 0;
-        for (int at = 0; ; at++)
+        for (int i = 0; ; i++)
         {
-            number |= (ulong)(message[at] & 0x7f) << (7 * at);
-            if (message[at] < 0x80)
+            number |= (ulong)(message[i] & 0x7f) << (7 * i);
+            if (message[i] < 0x80)
             {
-                message = message[(at + 1)..];
+                message = message[(i + 1)..];
                 return number;
             }
         }

@@ -9,24 +9,24 @@ internal static class FanOutLoad
     private const int Connections = 10;
 
     // The keys of a load are numbers with leading zeros.
-    private static readonly ByteString First = ByteString.CopyFromUtf8("0");
-    private static readonly ByteString AfterLast = ByteString.CopyFromUtf8("1");
+    private static readonly ByteString StartKey = ByteString.CopyFromUtf8("0");
+    private static readonly ByteString EndKey = ByteString.CopyFromUtf8("1");
 
     /// <returns>The events a second that all watches got together.</returns>
     public static async Task<double> MeasureAsync(LoadOptions options, int watches, int writers)
     {
-        using CancellationTokenSource ending = new();
+        using CancellationTokenSource stop = new();
         FanOutConnection[] connections = [.. Enumerable.Range(0, Connections)
-            .Select(_ => new FanOutConnection(options.Endpoints[0], watches / Connections, First, AfterLast))];
+            .Select(_ => new FanOutConnection(options.Endpoints[0], watches / Connections, StartKey, EndKey))];
         Task[] running = [.. connections.Select(connection => Task.Factory.StartNew(
-            () => connection.Run(ending.Token), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
+            () => connection.Run(stop.Token), CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
         await await Task.WhenAny([Task.WhenAll(connections.Select(static connection => connection.Created)), .. running]);
         Task<LoadResult> puts = LoadBenchmark.MeasureAsync(options, LoadOperation.Put, writers);
         await Task.Delay(options.Warmup, TimeProvider.System);
-        (long before, long began) = (Events(), Stopwatch.GetTimestamp());
+        (long before, long startedAt) = (Events(), Stopwatch.GetTimestamp());
         await Task.Delay(options.Duration, TimeProvider.System);
-        double perSecond = (Events() - before) / Stopwatch.GetElapsedTime(began).TotalSeconds;
-        await ending.CancelAsync();
+        double perSecond = (Events() - before) / Stopwatch.GetElapsedTime(startedAt).TotalSeconds;
+        await stop.CancelAsync();
         await Task.WhenAll(running);
         await Console.Error.WriteLineAsync((await puts).ToRow());
         // The server closes the streams now, which must not disturb the next run.

@@ -42,9 +42,9 @@ internal static class HttpFrames
     {
         output.Write("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8);
         Span<byte> settings = stackalloc byte[18];
-        Setting(settings, HeaderTableSize, 0);
-        Setting(settings[6..], EnablePush, 0);
-        Setting(settings[12..], InitialWindowSize, 1 << 30);
+        WriteSetting(settings, HeaderTableSize, 0);
+        WriteSetting(settings[6..], EnablePush, 0);
+        WriteSetting(settings[12..], InitialWindowSize, 1 << 30);
         Write(output, HttpFrameKind.Settings, 0, 0, settings);
         WriteWindowUpdate(output, int.MaxValue - ushort.MaxValue);
     }
@@ -110,7 +110,7 @@ internal static class HttpFrames
 
     private static byte[] Literal(byte[] name, string value) => [.. name, checked((byte)value.Length), .. Encoding.ASCII.GetBytes(value)];
 
-    private static void Setting(Span<byte> output, ushort id, uint value)
+    private static void WriteSetting(Span<byte> output, ushort id, uint value)
     {
         BinaryPrimitives.WriteUInt16BigEndian(output, id);
         BinaryPrimitives.WriteUInt32BigEndian(output[2..], value);

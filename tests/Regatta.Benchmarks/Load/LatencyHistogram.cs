@@ -35,14 +35,14 @@ internal sealed class LatencyHistogram
     }
 
     /// <returns>0 when there is none.</returns>
-    public double PercentileMs(double share)
+    public double PercentileMs(double quantile)
     {
-        long wanted = (long)Math.Ceiling(share * Count);
+        long rank = (long)Math.Ceiling(quantile * Count);
         long seen = 0;
         for (int i = 0; i < _counts.Length && Count > 0; i++)
         {
             seen += _counts[i];
-            if (seen < wanted)
+            if (seen < rank)
                 continue;
             int shift = Math.Max(0, (i / BucketsPerPower) - 1);
             return Math.Min((long)(i - (shift * BucketsPerPower)) << shift, _max) / 1e6;

@@ -44,7 +44,7 @@ internal static class LoadBenchmark
         {
             foreach (LoadOperation operation in options.Operations)
             {
-                LoadResult result = await MeasureAsync(options.For(callers), operation, callers);
+                LoadResult result = await MeasureAsync(options.ForCallers(callers), operation, callers);
                 Console.WriteLine(options.Json ? result.ToJson(options.Label) : result.ToRow());
                 if (result.FirstError is { } error)
                     await Console.Error.WriteLineAsync($"load: {error}");
@@ -63,7 +63,7 @@ internal static class LoadBenchmark
     public static async Task PreloadAsync(LoadOptions options)
     {
         int callers = options.Callers.Max();
-        LoadConnection[] connections = Connect(options.For(callers), LoadOperation.Put, callers, phase: null);
+        LoadConnection[] connections = Connect(options.ForCallers(callers), LoadOperation.Put, callers, phase: null);
         await Task.WhenAll(Start(connections));
         if (connections.Select(static connection => connection.FirstError).FirstOrDefault(static error => error is not null) is { } error)
             throw new IOException($"the keys could not be written: {error}");
@@ -75,23 +75,23 @@ internal static class LoadBenchmark
         LoadConnection[] connections = Connect(options, operation, callers, phase);
         Task[] load = Start(connections);
         Task<LatencyHistogram>? lag = options.Follower is { } follower ? ReplicationLag.MeasureAsync(options, follower, phase) : null;
-        await UnlessItFailsAsync(load, Task.Delay(options.Warmup, TimeProvider.System));
+        await WaitOrFailAsync(load, Task.Delay(options.Warmup, TimeProvider.System));
         ServerUsage before = ServerUsage.Of(options.ServerPids);
-        long began = Stopwatch.GetTimestamp();
+        long startedAt = Stopwatch.GetTimestamp();
         phase.BeginMeasurement();
-        await UnlessItFailsAsync(load, Task.Delay(options.Duration, TimeProvider.System));
+        await WaitOrFailAsync(load, Task.Delay(options.Duration, TimeProvider.System));
         phase.EndMeasurement();
-        double seconds = Stopwatch.GetElapsedTime(began).TotalSeconds;
+        double seconds = Stopwatch.GetElapsedTime(startedAt).TotalSeconds;
         ServerUsage after = ServerUsage.Of(options.ServerPids);
         await Task.WhenAll(load);
-        LatencyHistogram all = new();
+        LatencyHistogram latencies = new();
         foreach (LoadConnection connection in connections)
-            all.Add(connection.Latencies);
+            latencies.Add(connection.Latencies);
         return new LoadResult(
             operation,
             callers,
             seconds,
-            all,
+            latencies,
             connections.Sum(static connection => connection.Errors),
             connections.Sum(static connection => connection.Misses),
             connections.Select(static connection => connection.FirstError).FirstOrDefault(static error => error is not null),
@@ -107,5 +107,5 @@ internal static class LoadBenchmark
             Task.Factory.StartNew(connection.Run, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default))];
 
     /// <summary>A connection that ends before the measurement does has failed; its exception ends the run.</summary>
-    private static async Task UnlessItFailsAsync(Task[] load, Task step) => await await Task.WhenAny([step, .. load]);
+    private static async Task WaitOrFailAsync(Task[] load, Task step) => await await Task.WhenAny([step, .. load]);
 }

@@ -18,26 +18,26 @@ namespace Regatta.Benchmarks.Load;
 internal sealed class LoadConnection(LoadOptions options, LoadOperation operation, int index, int callers, LoadPhase? phase)
 {
     private const int WindowStep = 1 << 28;
-    private static readonly TimeSpan LastReplies = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan Glance = TimeSpan.FromMilliseconds(1);
-    private static readonly TimeSpan LongGlance = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan DrainTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan OpenLoopPollTimeout = TimeSpan.FromMilliseconds(1);
+    private static readonly TimeSpan PollTimeout = TimeSpan.FromMilliseconds(100);
 
     private readonly IPEndPoint _endpoint = options.Endpoints[index % options.Endpoints.Length];
     private readonly ArrayBufferWriter<byte> _output = new(1 << 18);
     private readonly byte[] _input = new byte[1 << 20];
-    private static int _seeds;
+    private static int _lastSeed;
 
     private readonly Dictionary<uint, Call> _calls = [];
-    private readonly Queue<int> _idle = new(Enumerable.Range(0, callers).Where(caller => caller % options.Connections == index));
+    private readonly Queue<int> _idleCallers = new(Enumerable.Range(0, callers).Where(caller => caller % options.Connections == index));
     // Each connection has its own seed, or a run would read the keys that the last one has left in the caches.
-    private readonly Random _random = new(Interlocked.Increment(ref _seeds));
+    private readonly Random _random = new(Interlocked.Increment(ref _lastSeed));
     private uint _nextStream = 1;
     private int _maxStreams = 100;
     private long _sendWindow = ushort.MaxValue;
     private int _unacknowledged;
     private int _nextKey = index;
-    private long _sent;
-    private long? _firstSent;
+    private long _sentCount;
+    private long? _firstSentAt;
 
     public LatencyHistogram Latencies { get; } = new();
 
@@ -50,7 +50,7 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
     /// <summary>The reason of the first error; null when there was none.</summary>
     public string? FirstError { get; private set; }
 
-    private bool IsOver => phase?.IsOver ?? _nextKey >= options.Keys;
+    private bool IsFinished => phase?.IsFinished ?? _nextKey >= options.Keys;
 
     /// <summary>Runs until the end and all replies have arrived. Blocks.</summary>
     /// <exception cref="SocketException">The server cannot be reached.</exception>
@@ -66,14 +66,14 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
         using LoadStream stream = new(socket, options.Certificates, $"{_endpoint.Address}");
         HttpFrames.WritePreface(_output);
         int received = 0;
-        long over = 0;
-        while (!IsOver || _calls.Count > 0)
+        long finishedAt = 0;
+        while (!IsFinished || _calls.Count > 0)
         {
-            if (IsOver && over == 0)
-                over = Stopwatch.GetTimestamp();
-            if (over != 0 && Stopwatch.GetElapsedTime(over) > LastReplies)
+            if (IsFinished && finishedAt == 0)
+                finishedAt = Stopwatch.GetTimestamp();
+            if (finishedAt != 0 && Stopwatch.GetElapsedTime(finishedAt) > DrainTimeout)
             {
-                Fail($"{_calls.Count} calls had no reply {LastReplies.TotalSeconds} s after the end", _calls.Count);
+                Fail($"{_calls.Count} calls had no reply {DrainTimeout.TotalSeconds} s after the end", _calls.Count);
                 return;
             }
 
@@ -81,7 +81,7 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
             if (_output.WrittenCount > 0)
                 stream.Send(_output.WrittenSpan);
             _output.ResetWrittenCount();
-            if (!stream.Poll(options.Rate > 0 ? Glance : LongGlance))
+            if (!stream.Poll(options.Rate > 0 ? OpenLoopPollTimeout : PollTimeout))
                 continue;
             int count = stream.Receive(_input.AsSpan(received));
             if (count == 0)
@@ -92,16 +92,17 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
 
     private void SendRequests(LoadRequest request, byte[] headers)
     {
-        while (!IsOver && _idle.Count > 0 && _calls.Count < _maxStreams && _sendWindow >= request.Length && NextStart() is { } start)
+        while (!IsFinished && _idleCallers.Count > 0 && _calls.Count < _maxStreams && _sendWindow >= request.Length
+            && NextStart() is { } start)
         {
-            int caller = _idle.Dequeue();
+            int caller = _idleCallers.Dequeue();
             int key = phase is null ? _nextKey : _random.Next(options.Keys);
-            HttpFrames.WriteCall(_output, _nextStream, headers, request.For(key, caller % options.Tables));
+            HttpFrames.WriteCall(_output, _nextStream, headers, request.Encode(key, caller % options.Tables));
             _calls.Add(_nextStream, new Call(caller, start, 0));
             _nextStream += 2;
             _sendWindow -= request.Length;
             _nextKey += options.Connections;
-            _sent++;
+            _sentCount++;
         }
     }
 
@@ -114,8 +115,8 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
         long now = Stopwatch.GetTimestamp();
         if (options.Rate == 0)
             return now;
-        long due = (_firstSent ??= now) + (long)((double)_sent * options.Connections / options.Rate * Stopwatch.Frequency);
-        return due > now ? null : Math.Min(now, due + (long)(Glance.TotalSeconds * Stopwatch.Frequency));
+        long due = (_firstSentAt ??= now) + (long)((double)_sentCount * options.Connections / options.Rate * Stopwatch.Frequency);
+        return due > now ? null : Math.Min(now, due + (long)(OpenLoopPollTimeout.TotalSeconds * Stopwatch.Frequency));
     }
 
     /// <returns>Bytes of a frame that is not complete; they are at the start of the buffer.</returns>
@@ -146,10 +147,10 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
                     _calls[stream] = call with { ReplyBytes = call.ReplyBytes + content.Length };
                 break;
             case HttpFrameKind.Headers when (flags & HttpFrames.EndStream) != 0:
-                End(stream, HttpFrames.IsOk(content) ? null : "a call failed: " + Printable(content));
+                CompleteCall(stream, HttpFrames.IsOk(content) ? null : "a call failed: " + Printable(content));
                 break;
             case HttpFrameKind.Reset:
-                End(stream, $"the server reset a call with HTTP/2 error {BinaryPrimitives.ReadUInt32BigEndian(content)}");
+                CompleteCall(stream, $"the server reset a call with HTTP/2 error {BinaryPrimitives.ReadUInt32BigEndian(content)}");
                 break;
             case HttpFrameKind.Settings when (flags & HttpFrames.Acknowledgement) == 0:
                 _maxStreams = HttpFrames.FindSetting(content, HttpFrames.MaxConcurrentStreams) ?? int.MaxValue;
@@ -175,16 +176,16 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
         _unacknowledged = 0;
     }
 
-    private void End(uint stream, string? error)
+    private void CompleteCall(uint stream, string? error)
     {
         if (!_calls.Remove(stream, out Call call))
             return;
-        _idle.Enqueue(call.Caller);
+        _idleCallers.Enqueue(call.Caller);
         if (error is not null)
             Fail(error, 1);
         if (error is not null || phase is not { IsMeasuring: true })
             return;
-        Latencies.Add(Stopwatch.GetElapsedTime(call.Sent));
+        Latencies.Add(Stopwatch.GetElapsedTime(call.SentAt));
         if (operation != LoadOperation.Put && call.ReplyBytes < options.ValueBytes)
             Misses++;
     }
@@ -199,5 +200,5 @@ internal sealed class LoadConnection(LoadOptions options, LoadOperation operatio
         string.Concat(Encoding.ASCII.GetString(bytes).Select(static letter => char.IsControl(letter) ? ' ' : letter));
 
     /// <param name="ReplyBytes">Received so far.</param>
-    private readonly record struct Call(int Caller, long Sent, int ReplyBytes);
+    private readonly record struct Call(int Caller, long SentAt, int ReplyBytes);
 }

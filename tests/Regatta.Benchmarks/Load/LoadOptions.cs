@@ -69,7 +69,7 @@ internal sealed record LoadOptions
     public CertificateStore? Certificates { get; init; }
 
     /// <summary>Each connection needs a caller.</summary>
-    public LoadOptions For(int callers) => this with { Connections = Math.Min(Connections, callers) };
+    public LoadOptions ForCallers(int callers) => this with { Connections = Math.Min(Connections, callers) };
 
     /// <exception cref="FormatException">An option is unknown or has a wrong value; the message says which.</exception>
     public static LoadOptions Parse(IEnumerable<string> arguments)
@@ -90,21 +90,22 @@ internal sealed record LoadOptions
 
     private LoadOptions With(string name, Func<string> value) => name switch
     {
-        "--target" => this with { IsEtcd = value() switch { "etcd" => true, "regatta" => false, var other => throw Wrong(name, other) } },
-        "--endpoints" => this with { Endpoints = List(name, value(), IPEndPoint.Parse) },
-        "--operations" => this with { Operations = List(name, value(), Operation) },
-        "--callers" => this with { Callers = List(name, value(), text => Number(name, text, 1, 100_000)) },
-        "--connections" => this with { Connections = Number(name, value(), 1, 10_000) },
-        "--rate" => this with { Rate = Number(name, value(), 0, int.MaxValue) },
+        "--target" =>
+            this with { IsEtcd = value() switch { "etcd" => true, "regatta" => false, var other => throw InvalidValue(name, other) } },
+        "--endpoints" => this with { Endpoints = ParseList(name, value(), IPEndPoint.Parse) },
+        "--operations" => this with { Operations = ParseList(name, value(), ParseOperation) },
+        "--callers" => this with { Callers = ParseList(name, value(), text => ParseInt(name, text, 1, 100_000)) },
+        "--connections" => this with { Connections = ParseInt(name, value(), 1, 10_000) },
+        "--rate" => this with { Rate = ParseInt(name, value(), 0, int.MaxValue) },
         "--table" => this with { Table = value() },
-        "--tables" => this with { Tables = Number(name, value(), 1, MaxTables) },
+        "--tables" => this with { Tables = ParseInt(name, value(), 1, MaxTables) },
         "--session" => this with { Session = value() },
-        "--keys" => this with { Keys = Number(name, value(), 1, int.MaxValue) },
-        "--value-bytes" => this with { ValueBytes = Number(name, value(), 0, 32 << 10) },
+        "--keys" => this with { Keys = ParseInt(name, value(), 1, int.MaxValue) },
+        "--value-bytes" => this with { ValueBytes = ParseInt(name, value(), 0, 32 << 10) },
         "--preload" => this with { Preload = true },
-        "--warmup" => this with { Warmup = TimeSpan.FromSeconds(Number(name, value(), 0, 86_400)) },
-        "--seconds" => this with { Duration = TimeSpan.FromSeconds(Number(name, value(), 1, 86_400)) },
-        "--server-pids" => this with { ServerPids = List(name, value(), text => Number(name, text, 1, int.MaxValue)) },
+        "--warmup" => this with { Warmup = TimeSpan.FromSeconds(ParseInt(name, value(), 0, 86_400)) },
+        "--seconds" => this with { Duration = TimeSpan.FromSeconds(ParseInt(name, value(), 1, 86_400)) },
+        "--server-pids" => this with { ServerPids = ParseList(name, value(), text => ParseInt(name, text, 1, int.MaxValue)) },
         "--follower" => this with { Follower = IPEndPoint.Parse(value()) },
         "--cert" => this with { Tls = Tls with { Certificate = value() } },
         "--key" => this with { Tls = Tls with { Key = value() } },
@@ -114,15 +115,15 @@ internal sealed record LoadOptions
         _ => throw new FormatException($"{name} is not an option of load"),
     };
 
-    private static LoadOperation Operation(string text) => text switch
+    private static LoadOperation ParseOperation(string text) => text switch
     {
         "put" => LoadOperation.Put,
         "get" => LoadOperation.Get,
         "linearizable-get" => LoadOperation.LinearizableGet,
-        _ => throw Wrong("--operations", text),
+        _ => throw InvalidValue("--operations", text),
     };
 
-    private static ImmutableArray<T> List<T>(string name, string text, Func<string, T> parse)
+    private static ImmutableArray<T> ParseList<T>(string name, string text, Func<string, T> parse)
     {
         try
         {
@@ -130,14 +131,14 @@ internal sealed record LoadOptions
         }
         catch (FormatException)
         {
-            throw Wrong(name, text);
+            throw InvalidValue(name, text);
         }
     }
 
-    private static int Number(string name, string text, int least, int most) =>
-        int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number >= least && number <= most
+    private static int ParseInt(string name, string text, int min, int max) =>
+        int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int number) && number >= min && number <= max
             ? number
-            : throw Wrong(name, text);
+            : throw InvalidValue(name, text);
 
-    private static FormatException Wrong(string name, string text) => new($"{name} cannot be '{text}'");
+    private static FormatException InvalidValue(string name, string text) => new($"{name} cannot be '{text}'");
 }

@@ -4,14 +4,14 @@ namespace Regatta.Benchmarks.Load;
 internal sealed class LoadPhase
 {
     private volatile bool _isMeasuring;
-    private volatile bool _isOver;
+    private volatile bool _isFinished;
 
     public bool IsMeasuring => _isMeasuring;
 
     /// <summary>No further requests; replies are still awaited.</summary>
-    public bool IsOver => _isOver;
+    public bool IsFinished => _isFinished;
 
     public void BeginMeasurement() => _isMeasuring = true;
 
-    public void EndMeasurement() => (_isMeasuring, _isOver) = (false, true);
+    public void EndMeasurement() => (_isMeasuring, _isFinished) = (false, true);
 }

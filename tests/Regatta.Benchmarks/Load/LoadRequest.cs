@@ -15,8 +15,8 @@ internal sealed class LoadRequest
     private const int PrefixBytes = 5;
 
     private readonly byte[] _message;
-    private readonly int _key;
-    private readonly int _tableNumber;
+    private readonly int _keyOffset;
+    private readonly int _tableNumberOffset;
 
     public LoadRequest(LoadOptions options, LoadOperation operation, byte[] value)
     {
@@ -31,12 +31,12 @@ internal sealed class LoadRequest
             {
                 Write(output, field++, ByteString.CopyFromUtf8(options.Tables > 1 ? options.Table + "000" : options.Table));
                 output.Flush();
-                _tableNumber = options.Tables > 1 ? (int)stream.Length - 3 : 0;
+                _tableNumberOffset = options.Tables > 1 ? (int)stream.Length - 3 : 0;
             }
 
             Write(output, field++, ByteString.CopyFrom(new byte[KeyBytes]));
             output.Flush();
-            _key = (int)stream.Length - KeyBytes;
+            _keyOffset = (int)stream.Length - KeyBytes;
             if (isPut)
                 Write(output, field, ByteString.CopyFrom(value));
             else if (options.IsEtcd != (operation == LoadOperation.LinearizableGet))
@@ -52,11 +52,11 @@ internal sealed class LoadRequest
     public int Length => _message.Length;
 
     /// <returns>The request with its gRPC prefix; valid until the next call.</returns>
-    public ReadOnlySpan<byte> For(int key, int table)
+    public ReadOnlySpan<byte> Encode(int key, int table)
     {
-        key.TryFormat(_message.AsSpan(_key, KeyBytes), out _, "D16", CultureInfo.InvariantCulture);
-        if (_tableNumber > 0)
-            table.TryFormat(_message.AsSpan(_tableNumber, 3), out _, "D3", CultureInfo.InvariantCulture);
+        key.TryFormat(_message.AsSpan(_keyOffset, KeyBytes), out _, "D16", CultureInfo.InvariantCulture);
+        if (_tableNumberOffset > 0)
+            table.TryFormat(_message.AsSpan(_tableNumberOffset, 3), out _, "D3", CultureInfo.InvariantCulture);
         return _message;
     }
 

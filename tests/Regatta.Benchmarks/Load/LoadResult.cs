@@ -22,10 +22,10 @@ internal sealed record LoadResult(
     private double? CpuPerCall => Usage?.Cpu.TotalMicroseconds / Math.Max(1, Latencies.Count);
 
     public string ToRow() => Row(
-        Name(Operation), Callers, Text(PerSecond, 0), Text(Latencies.PercentileMs(0.5), 2), Text(Latencies.PercentileMs(0.99), 2),
-        Text(Latencies.MaxMs, 1),
-        Text(CpuPerCall, 1), Text(Usage?.MemoryBytes / 1e6, 0), Text(Lag?.PercentileMs(0.5), 2), Text(Lag?.PercentileMs(0.99), 2), Errors,
-        Misses);
+        Name(Operation), Callers, Format(PerSecond, 0), Format(Latencies.PercentileMs(0.5), 2), Format(Latencies.PercentileMs(0.99), 2),
+        Format(Latencies.MaxMs, 1),
+        Format(CpuPerCall, 1), Format(Usage?.MemoryBytes / 1e6, 0), Format(Lag?.PercentileMs(0.5), 2), Format(Lag?.PercentileMs(0.99), 2),
+        Errors, Misses);
 
     public string ToJson(string label) => JsonSerializer.Serialize(new
     {
@@ -50,7 +50,7 @@ internal sealed record LoadResult(
 
     private static double? Rounded(double? value) => value is { } number ? Math.Round(number, 3) : null;
 
-    private static string Text(double? value, int digits) => value?.ToString($"F{digits}", CultureInfo.InvariantCulture) ?? "-";
+    private static string Format(double? value, int digits) => value?.ToString($"F{digits}", CultureInfo.InvariantCulture) ?? "-";
 
     private static string Row(params object[] cells) => string.Format(CultureInfo.InvariantCulture, Columns, cells).TrimEnd();
 }

@@ -20,7 +20,7 @@ internal sealed class LoadStream : Stream
     private int _end;
 
     /// <summary>Bytes of the present record that the TLS library has not taken yet.</summary>
-    private int _record;
+    private int _recordBytesLeft;
 
     public LoadStream(Socket socket, CertificateStore? certificates, string host)
     {
@@ -49,7 +49,7 @@ internal sealed class LoadStream : Stream
     }
 
     /// <summary>Waits so long at most for something to receive.</summary>
-    public bool Poll(TimeSpan time) => _end > _start || _socket.Poll(time, SelectMode.SelectRead);
+    public bool Poll(TimeSpan timeout) => _end > _start || _socket.Poll(timeout, SelectMode.SelectRead);
 
     public void Send(ReadOnlySpan<byte> bytes)
     {
@@ -65,7 +65,7 @@ internal sealed class LoadStream : Stream
     /// <summary>For the TLS library: at most the rest of one record.</summary>
     public override int Read(Span<byte> buffer)
     {
-        if (_record == 0)
+        if (_recordBytesLeft == 0)
         {
             while (_end - _start < RecordHeaderBytes)
             {
@@ -73,15 +73,15 @@ internal sealed class LoadStream : Stream
                     return 0;
             }
 
-            _record = RecordHeaderBytes + BinaryPrimitives.ReadUInt16BigEndian(_received.AsSpan(_start + 3));
+            _recordBytesLeft = RecordHeaderBytes + BinaryPrimitives.ReadUInt16BigEndian(_received.AsSpan(_start + 3));
         }
 
         if (_end == _start && !Fill())
             return 0;
-        int count = Math.Min(Math.Min(buffer.Length, _record), _end - _start);
+        int count = Math.Min(Math.Min(buffer.Length, _recordBytesLeft), _end - _start);
         _received.AsSpan(_start, count).CopyTo(buffer);
         _start += count;
-        _record -= count;
+        _recordBytesLeft -= count;
         return count;
     }
 

@@ -46,7 +46,7 @@ internal static partial class ProcessStatus
     private static partial int GetTime(int clock, Span<long> time);
 
     private static long Read(string directory, string field) =>
-        File.ReadLines($"{directory}/status").FirstOrDefault(line => line.StartsWith(field + ':', StringComparison.Ordinal)) is { } found
-            ? long.Parse(found.Split([' ', '\t'], StringSplitOptions.RemoveEmptyEntries)[1], CultureInfo.InvariantCulture)
+        File.ReadLines($"{directory}/status").FirstOrDefault(line => line.StartsWith(field + ':', StringComparison.Ordinal)) is { } match
+            ? long.Parse(match.Split([' ', '\t'], StringSplitOptions.RemoveEmptyEntries)[1], CultureInfo.InvariantCulture)
             : throw new IOException($"{directory}/status has no {field}");
 }

@@ -12,7 +12,7 @@ namespace Regatta.Benchmarks.Load;
 /// </summary>
 internal static class ReplicationLag
 {
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(10);
 
     public static async Task<LatencyHistogram> MeasureAsync(LoadOptions options, IPEndPoint follower, LoadPhase phase)
     {
@@ -25,19 +25,19 @@ internal static class ReplicationLag
             Key = ByteString.CopyFromUtf8("lag"),
         };
         LatencyHistogram lag = new();
-        while (!phase.IsOver)
+        while (!phase.IsFinished)
         {
             put.Value = ByteString.CopyFrom(Guid.NewGuid().ToByteArray());
             PutResponse written = await leader.PutAsync(put, deadline: LoadBenchmark.Deadline());
-            long acknowledged = Stopwatch.GetTimestamp();
+            long ackedAt = Stopwatch.GetTimestamp();
             RangeRequest read = new() { Table = put.Table, Key = put.Key, MinRevision = written.Header.Revision };
             // Go Regatta ignores the revision, so it is polled.
             while ((await reader.RangeAsync(read, deadline: LoadBenchmark.Deadline())).Kvs.FirstOrDefault()?.Value != put.Value)
-                await Task.Delay(Pause, TimeProvider.System);
+                await Task.Delay(PollInterval, TimeProvider.System);
             if (phase.IsMeasuring)
-                lag.Add(Stopwatch.GetElapsedTime(acknowledged));
+                lag.Add(Stopwatch.GetElapsedTime(ackedAt));
             // At random, or every write would come just after a follower site that polls has done so.
-            await Task.Delay(Pause + (TimeSpan.FromMilliseconds(lag.MaxMs) * Random.Shared.NextDouble()), TimeProvider.System);
+            await Task.Delay(PollInterval + (TimeSpan.FromMilliseconds(lag.MaxMs) * Random.Shared.NextDouble()), TimeProvider.System);
         }
 
         return lag;

@@ -17,10 +17,10 @@ internal sealed class EtcdSite : Site
         string members = string.Join(',', peers.Select((peer, node) => $"n{node}={Scheme}://{peer}"));
         for (int node = 0; node < nodes; node++)
         {
-            string forClients = $"{Scheme}://{Endpoints[node]}", forPeers = $"{Scheme}://{peers[node]}";
+            string clientUrl = $"{Scheme}://{Endpoints[node]}", peerUrl = $"{Scheme}://{peers[node]}";
             Start([
-                $"--name=n{node}", $"--listen-client-urls={forClients}", $"--advertise-client-urls={forClients}",
-                $"--listen-peer-urls={forPeers}", $"--initial-advertise-peer-urls={forPeers}",
+                $"--name=n{node}", $"--listen-client-urls={clientUrl}", $"--advertise-client-urls={clientUrl}",
+                $"--listen-peer-urls={peerUrl}", $"--initial-advertise-peer-urls={peerUrl}",
                 $"--initial-cluster={members}", "--log-level=error", .. TlsOptions(), .. options,
             ]);
         }
@@ -29,17 +29,17 @@ internal sealed class EtcdSite : Site
     /// <summary>Such as "etcd 3.6.13".</summary>
     public static async Task<string> NameAsync(string program) => "etcd " + (await RunAsync(program, "--version")).Split()[2];
 
-    public override async Task<LoadOptions> AtLeaderAsync()
+    public override async Task<LoadOptions> PrepareLeaderLoadAsync()
     {
         foreach (IPEndPoint node in Endpoints)
         {
-            await UntilAnsweredAsync(node, static channel => new KV.KVClient(channel).RangeAsync(new() { Key = ByteString.CopyFrom(1) }));
+            await CallWithRetryAsync(node, static channel => new KV.KVClient(channel).RangeAsync(new() { Key = ByteString.CopyFrom(1) }));
             await EnsureRulesAsync(
                 Program + "ctl", $"user add {Root} --no-password", "role add root", $"user grant-role {Root} root",
                 $"user add {User} --no-password", "role add writer", "role grant-permission writer readwrite 0 --from-key",
                 $"user grant-role {User} writer", "auth enable");
             StatusResponse status =
-                await UntilAnsweredAsync(node, static channel => new Maintenance.MaintenanceClient(channel).StatusAsync(new()));
+                await CallWithRetryAsync(node, static channel => new Maintenance.MaintenanceClient(channel).StatusAsync(new()));
             if (status.Leader == status.Header.MemberId)
                 return LoadAt(node) with { IsEtcd = true };
         }
@@ -55,7 +55,7 @@ internal sealed class EtcdSite : Site
     public override async Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records)
     {
         IEnumerable<RequestOp> puts =
-            records.Select(static one => new RequestOp { RequestPut = new() { Key = one.Key, Value = one.Value } });
+            records.Select(static kv => new RequestOp { RequestPut = new() { Key = kv.Key, Value = kv.Value } });
         return (await new KV.KVClient(channel).TxnAsync(new() { Success = { puts } })).Succeeded;
     }
 

@@ -40,9 +40,9 @@ internal abstract class NodeProcesses : IAsyncDisposable
     public static async Task<string> RunAsync(params string[] command)
     {
         using Process process = Process.Start(new ProcessStartInfo(command[0], command[1..]) { RedirectStandardOutput = true })!;
-        string printed = await process.StandardOutput.ReadToEndAsync();
+        string output = await process.StandardOutput.ReadToEndAsync();
         await process.WaitForExitAsync();
-        return process.ExitCode == 0 ? printed : throw new IOException($"{string.Join(' ', command)} ended with {process.ExitCode}");
+        return process.ExitCode == 0 ? output : throw new IOException($"{string.Join(' ', command)} ended with {process.ExitCode}");
     }
 
     /// <summary>The space that the nodes' files take. A file with several links counts once.</summary>
@@ -96,7 +96,7 @@ internal abstract class NodeProcesses : IAsyncDisposable
     /// <exception cref="IOException">A node has ended, or there was no answer in time.</exception>
     public async Task<T> RetryAsync<T, TFailure>(Func<Task<T>> call) where TFailure : Exception
     {
-        for (long began = Stopwatch.GetTimestamp(); ; await Task.Delay(TimeSpan.FromMilliseconds(100), TimeProvider.System))
+        for (long startedAt = Stopwatch.GetTimestamp(); ; await Task.Delay(TimeSpan.FromMilliseconds(100), TimeProvider.System))
         {
             try
             {
@@ -104,7 +104,7 @@ internal abstract class NodeProcesses : IAsyncDisposable
             }
             catch (TFailure e)
             {
-                if (_nodes.Exists(static one => one.HasExited) || Stopwatch.GetElapsedTime(began) > StartTimeout)
+                if (_nodes.Exists(static node => node.HasExited) || Stopwatch.GetElapsedTime(startedAt) > StartTimeout)
                     throw new IOException($"{Program} does not answer: {e.Message}\n{LogTail}", e);
             }
         }

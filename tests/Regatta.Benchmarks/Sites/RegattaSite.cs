@@ -15,7 +15,7 @@ namespace Regatta.Benchmarks.Sites;
 /// <summary>How a <see cref="RegattaSite"/> differs from a leader site of three nodes with the default options.</summary>
 /// <param name="HasEtcdPort">Loads at the leader use etcd's API.</param>
 /// <param name="IsGo">The program is Go Regatta.</param>
-internal sealed record SiteShape(int Nodes = 3, bool HasEtcdPort = false, bool IsGo = false, RegattaSite? Follows = null)
+internal sealed record SiteSpec(int Nodes = 3, bool HasEtcdPort = false, bool IsGo = false, RegattaSite? Upstream = null)
 {
     public ImmutableArray<string> Options { get; init; } = [];
 
@@ -29,58 +29,58 @@ internal sealed record SiteShape(int Nodes = 3, bool HasEtcdPort = false, bool I
     public int Niceness { get; init; }
 
     /// <summary>Sets the heap limit that .NET derives in a container of this size. A node derives its other limits from that.</summary>
-    public SiteShape InContainer(int mebibytes) => this with { Environment = [$"DOTNET_GCHeapHardLimit={(mebibytes << 20) / 4 * 3:X}"] };
+    public SiteSpec InContainer(int mebibytes) => this with { Environment = [$"DOTNET_GCHeapHardLimit={(mebibytes << 20) / 4 * 3:X}"] };
 }
 
 /// <summary>A site of Regatta or Go Regatta, which have the same API and nearly the same options.</summary>
 internal sealed class RegattaSite : Site
 {
-    private const string Default = "default";
+    private const string DefaultTable = "default";
 
-    private readonly SiteShape _shape;
+    private readonly SiteSpec _spec;
     private readonly List<IPEndPoint> _peers;
     private readonly List<IPEndPoint> _replication = [];
 
     /// <summary>The etcd ports, or Go Regatta's ports for gossip.</summary>
-    private readonly List<IPEndPoint> _extra = [];
+    private readonly List<IPEndPoint> _extraEndpoints = [];
     private readonly HashSet<string> _tables = [];
 
-    public RegattaSite(string program, SiteShape shape) : base(program, shape.Nodes, shape.Tls)
+    public RegattaSite(string program, SiteSpec spec) : base(program, spec.Nodes, spec.Tls)
     {
-        (_shape, _peers) = (shape, [.. FreeEndpoints(shape.Nodes)]);
-        for (int node = 0; node < shape.Nodes; node++)
+        (_spec, _peers) = (spec, [.. FreeEndpoints(spec.Nodes)]);
+        for (int node = 0; node < spec.Nodes; node++)
             StartNode(node);
     }
 
     public IEnumerable<string> DataDirectories => Enumerable.Range(0, _peers.Count).Select(node => $"{Directory}/{node}");
 
-    public Uri AddressForSites => new($"{Scheme}://{_replication[0]}");
+    public Uri ReplicationAddress => new($"{Scheme}://{_replication[0]}");
 
-    /// <summary>The name of a table of <see cref="SpreadAsync"/>.</summary>
+    /// <summary>The name of a table of <see cref="PrepareSpreadLoadAsync"/>.</summary>
     public static string TableName(int number) => $"t{number:D3}";
 
-    public override async Task<LoadOptions> AtLeaderAsync()
+    public override async Task<LoadOptions> PrepareLeaderLoadAsync()
     {
-        await EnsureTableAsync(Default);
-        if (_shape.Follows is null)
+        await EnsureTableAsync(DefaultTable);
+        if (_spec.Upstream is null)
         {
             await EnsureRulesAsync(
                 Program, $"access grant {Root} * admin", $"access grant {Node} * follow,forward", $"access grant {User} * read,write");
         }
 
         StatusResponse status =
-            await UntilAnsweredAsync(Endpoints[0], static channel => new Cluster.ClusterClient(channel).StatusAsync(new()));
-        int leader = int.Parse(status.Tables[Default].Leader, CultureInfo.InvariantCulture) - 1;
-        return LoadAt(_shape.HasEtcdPort ? _extra[leader] : Endpoints[leader]) with { IsEtcd = _shape.HasEtcdPort };
+            await CallWithRetryAsync(Endpoints[0], static channel => new Cluster.ClusterClient(channel).StatusAsync(new()));
+        int leader = int.Parse(status.Tables[DefaultTable].Leader, CultureInfo.InvariantCulture) - 1;
+        return LoadAt(_spec.HasEtcdPort ? _extraEndpoints[leader] : Endpoints[leader]) with { IsEtcd = _spec.HasEtcdPort };
     }
 
-    public override async Task<LoadOptions> SpreadAsync(int tables)
+    public override async Task<LoadOptions> PrepareSpreadLoadAsync(int tables)
     {
-        LoadOptions load = await base.SpreadAsync(tables) with { IsEtcd = false };
+        LoadOptions load = await base.PrepareSpreadLoadAsync(tables) with { IsEtcd = false };
         if (tables == 1)
             return load;
-        foreach (int[] some in Enumerable.Range(0, tables).Chunk(25))
-            await Task.WhenAll(some.Select(number => EnsureTableAsync(TableName(number))));
+        foreach (int[] batch in Enumerable.Range(0, tables).Chunk(25))
+            await Task.WhenAll(batch.Select(number => EnsureTableAsync(TableName(number))));
         return load with { Table = "t", Tables = tables, Keys = load.Keys / tables };
     }
 
@@ -90,23 +90,23 @@ internal sealed class RegattaSite : Site
     public string[] Command(string line) => [Program, .. line.Split(' ', StringSplitOptions.RemoveEmptyEntries), .. CommandOptions()];
 
     public override async Task PutAsync(GrpcChannel channel, string key, ByteString value) => await new KV.KVClient(channel).PutAsync(
-        new() { Table = ByteString.CopyFromUtf8(Default), Key = ByteString.CopyFromUtf8(key), Value = value });
+        new() { Table = ByteString.CopyFromUtf8(DefaultTable), Key = ByteString.CopyFromUtf8(key), Value = value });
 
     public override async Task<bool> PutAllAsync(GrpcChannel channel, IEnumerable<(ByteString Key, ByteString Value)> records)
     {
-        TxnRequest request = new() { Table = ByteString.CopyFromUtf8(Default) };
-        request.Success.AddRange(records.Select(static one => new RequestOp { RequestPut = new() { Key = one.Key, Value = one.Value } }));
+        TxnRequest request = new() { Table = ByteString.CopyFromUtf8(DefaultTable) };
+        request.Success.AddRange(records.Select(static kv => new RequestOp { RequestPut = new() { Key = kv.Key, Value = kv.Value } }));
         return (await new KV.KVClient(channel).TxnAsync(request, deadline: LoadBenchmark.Deadline())).Succeeded;
     }
 
     /// <summary>Completes when all nodes serve what the other site has in its default table now.</summary>
-    public async Task CatchUpAsync(RegattaSite other) => await UntilServedAsync(Default, await other.RevisionAsync());
+    public async Task CatchUpAsync(RegattaSite other) => await WaitForRevisionAsync(DefaultTable, await other.RevisionAsync());
 
     /// <summary>The revision of the default table.</summary>
     public async Task<long> RevisionAsync()
     {
-        RangeRequest read = new() { Table = ByteString.CopyFromUtf8(Default), Key = ByteString.CopyFrom(1), Linearizable = true };
-        return (long)(await UntilAnsweredAsync(Endpoints[0], channel => new KV.KVClient(channel).RangeAsync(read))).Header.Revision;
+        RangeRequest read = new() { Table = ByteString.CopyFromUtf8(DefaultTable), Key = ByteString.CopyFrom(1), Linearizable = true };
+        return (long)(await CallWithRetryAsync(Endpoints[0], channel => new KV.KVClient(channel).RangeAsync(read))).Header.Revision;
     }
 
     /// <summary>Runs <c>regatta node add</c>, and starts that node.</summary>
@@ -124,13 +124,13 @@ internal sealed class RegattaSite : Site
         using GrpcChannel channel = Connect(Endpoints[0]);
         using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(channel).Watch();
         await call.RequestStream.WriteAsync(
-            new() { Create = new() { WatchId = 1, Table = ByteString.CopyFromUtf8(Default), Key = ByteString.CopyFromUtf8(key) } });
+            new() { Create = new() { WatchId = 1, Table = ByteString.CopyFromUtf8(DefaultTable), Key = ByteString.CopyFromUtf8(key) } });
         await foreach (WatchEvent change in call.ResponseStream.ReadAllAsync().SelectMany(static message => message.Events))
             yield return change.Kv.Value;
     }
 
     /// <summary>Completes when all nodes serve the table at this revision or a later one.</summary>
-    public async Task UntilServedAsync(string table, long revision)
+    public async Task WaitForRevisionAsync(string table, long revision)
     {
         RangeRequest read = new()
         {
@@ -140,36 +140,36 @@ internal sealed class RegattaSite : Site
             MinRevision = (ulong)revision,
         };
         foreach (IPEndPoint node in Endpoints)
-            await UntilAnsweredAsync(node, channel => new KV.KVClient(channel).RangeAsync(read, deadline: LoadBenchmark.Deadline()));
+            await CallWithRetryAsync(node, channel => new KV.KVClient(channel).RangeAsync(read, deadline: LoadBenchmark.Deadline()));
     }
 
     private void StartNode(int node, params string[] options)
     {
         _replication.AddRange(FreeEndpoints(1));
-        _extra.AddRange(FreeEndpoints(1));
+        _extraEndpoints.AddRange(FreeEndpoints(1));
         string members = string.Join(',', _peers.Select(static (peer, index) => $"{index + 1}={peer}"));
         Start([
-            _shape.Follows is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
+            _spec.Upstream is null ? "leader" : "follower", $"--raft.node-id={node + 1}", $"--raft.initial-members={members}",
             $"--raft.address={_peers[node]}", $"--api.address=http://{Endpoints[node]}", $"--rest.address=http://{FreeEndpoints(1)[0]}",
-            .. OptionsOf(node), .. Tls?.Options(Node, "--tls.cert", "--tls.key", "--tls.ca") ?? [], .. _shape.Options, .. options,
-        ], _shape.Niceness, _shape.Environment);
+            .. OptionsOf(node), .. Tls?.Options(Node, "--tls.cert", "--tls.key", "--tls.ca") ?? [], .. _spec.Options, .. options,
+        ], _spec.Niceness, _spec.Environment);
     }
 
     private IEnumerable<string> OptionsOf(int node)
     {
-        if (_shape.Follows is { } leaderSite)
+        if (_spec.Upstream is { } leaderSite)
             yield return $"--replication.leader-address={Scheme}://{leaderSite._replication[0]}";
-        if (_shape.Follows is null || !_shape.IsGo)
+        if (_spec.Upstream is null || !_spec.IsGo)
             yield return $"--replication.address=http://{_replication[node]}";
-        if (_shape.HasEtcdPort)
-            yield return $"--etcd.listen={_extra[node].Port}={Default}";
-        if (!_shape.IsGo)
+        if (_spec.HasEtcdPort)
+            yield return $"--etcd.listen={_extraEndpoints[node].Port}={DefaultTable}";
+        if (!_spec.IsGo)
         {
             yield return $"--data-dir={Directory}/{node}";
             yield break;
         }
 
-        yield return $"--memberlist.address={_extra[node]}";
+        yield return $"--memberlist.address={_extraEndpoints[node]}";
         yield return $"--raft.node-host-dir={Directory}/{node}/raft";
         yield return $"--raft.state-machine-dir={Directory}/{node}/state";
     }
@@ -180,8 +180,8 @@ internal sealed class RegattaSite : Site
         if (!_tables.Add(name))
             return;
         // A site creates the table of an etcd port itself.
-        if (_shape.Follows is null && !(_shape.HasEtcdPort && name == Default))
-            await UntilAnsweredAsync(Endpoints[0], channel => new TablesClient(channel).CreateAsync(new() { Name = name }));
-        await UntilServedAsync(name, revision: 0);
+        if (_spec.Upstream is null && !(_spec.HasEtcdPort && name == DefaultTable))
+            await CallWithRetryAsync(Endpoints[0], channel => new TablesClient(channel).CreateAsync(new() { Name = name }));
+        await WaitForRevisionAsync(name, revision: 0);
     }
 }

@@ -17,11 +17,11 @@ internal abstract class Site(string program, int nodes, SiteCertificates? tls) :
     protected string Scheme => tls is null ? "http" : "https";
 
     /// <summary>A load on the node that leads the default table.</summary>
-    public abstract Task<LoadOptions> AtLeaderAsync();
+    public abstract Task<LoadOptions> PrepareLeaderLoadAsync();
 
     /// <summary>A load on all nodes, spread over so many tables if the server has tables.</summary>
-    public virtual async Task<LoadOptions> SpreadAsync(int tables) =>
-        await AtLeaderAsync() with { Endpoints = Endpoints, Connections = 2 * Endpoints.Length };
+    public virtual async Task<LoadOptions> PrepareSpreadLoadAsync(int tables) =>
+        await PrepareLeaderLoadAsync() with { Endpoints = Endpoints, Connections = 2 * Endpoints.Length };
 
     /// <summary>The program and arguments with which a user reads a key.</summary>
     public abstract string[] GetCommand(string key);
@@ -53,10 +53,10 @@ internal abstract class Site(string program, int nodes, SiteCertificates? tls) :
             return;
         foreach (string command in commands)
             await RunAsync([tool, .. command.Split(' '), .. CommandOptions(SiteCertificates.Root)]);
-        using GrpcChannel stranger = Connect(Endpoints[0], SiteCertificates.Stranger);
+        using GrpcChannel unauthorized = Connect(Endpoints[0], SiteCertificates.Unauthorized);
         try
         {
-            await PutAsync(stranger, "denied", ByteString.Empty);
+            await PutAsync(unauthorized, "denied", ByteString.Empty);
             throw new IOException($"{Program} does not enforce its access rules");
         }
         catch (RpcException e) when (e.StatusCode == StatusCode.PermissionDenied)
@@ -66,7 +66,7 @@ internal abstract class Site(string program, int nodes, SiteCertificates? tls) :
     }
 
     /// <summary>Repeats a call of the administrator until a node answers it.</summary>
-    protected Task<T> UntilAnsweredAsync<T>(IPEndPoint node, Func<GrpcChannel, AsyncUnaryCall<T>> call) =>
+    protected Task<T> CallWithRetryAsync<T>(IPEndPoint node, Func<GrpcChannel, AsyncUnaryCall<T>> call) =>
         RetryAsync<T, RpcException>(async () =>
         {
             using GrpcChannel channel = Connect(node, SiteCertificates.Root);

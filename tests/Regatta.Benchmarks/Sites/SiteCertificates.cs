@@ -15,7 +15,7 @@ internal sealed class SiteCertificates : IDisposable
     public const string User = "load";
 
     /// <summary>Has no rights.</summary>
-    public const string Stranger = "stranger";
+    public const string Unauthorized = "stranger";
 
     private readonly string _directory = Directory.CreateTempSubdirectory("regatta-bench-").FullName;
 
@@ -23,7 +23,7 @@ internal sealed class SiteCertificates : IDisposable
     {
         SiteCertificates created = new();
         await NodeProcesses.RunAsync(
-            regatta, "certs", "create", $"--dir={created._directory}", $"--nodes={Node}", $"--clients={Root},{User},{Stranger}");
+            regatta, "certs", "create", $"--dir={created._directory}", $"--nodes={Node}", $"--clients={Root},{User},{Unauthorized}");
         return created;
     }
 

@@ -19,7 +19,7 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
         changelogs, logs and backups to be at their limits by then. The exit code is 1 if a figure has grown or a call has failed.
         """;
 
-    private const int Tables = 100;
+    private const int TableCount = 100;
     private const double MiB = 1 << 20;
 
     /// <summary>With the default limits, this load would fill changelogs, logs and caches for days.</summary>
@@ -29,7 +29,7 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
         "--log.block-cache-bytes=1048576", "--storage.block-cache-size=8388608",
     ];
 
-    private readonly SoakTable[] _tables = [.. Enumerable.Range(0, Tables).Select(static one => new SoakTable(RegattaSite.TableName(one)))];
+    private readonly SoakTable[] _tables = [.. Enumerable.Range(0, TableCount).Select(static i => new SoakTable(RegattaSite.TableName(i)))];
 
     /// <returns>0: all figures are level; 1: not; 2: wrong arguments.</returns>
     public static async Task<int> RunAsync(string[] arguments)
@@ -43,19 +43,19 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
 
         string[] backups = ["--backup.storage=backups", "--backup.interval=5m", "--backup.keep=3"];
         await using RegattaSite leader = new(Path.GetFullPath(program), new() { Options = [.. Limits, .. backups] });
-        await leader.SpreadAsync(Tables);
-        await using RegattaSite follower = new(leader.Program, new(Nodes: 1, Follows: leader) { Options = [.. Limits] });
-        await follower.SpreadAsync(Tables);
+        await leader.PrepareSpreadLoadAsync(TableCount);
+        await using RegattaSite follower = new(leader.Program, new(Nodes: 1, Upstream: leader) { Options = [.. Limits] });
+        await follower.PrepareSpreadLoadAsync(TableCount);
         return await new SoakRun(leader, follower, Path.Combine(leader.Directory, "backups", "backups")).RunAsync(minutes) ? 0 : 1;
     }
 
     private async Task<bool> RunAsync(int minutes)
     {
-        (string Name, double MaxGrowth, Func<double> Measure)[] figures =
+        (string Name, double MaxGrowth, Func<double> Measure)[] metrics =
         [
             ("resident memory, MiB", 1.05, () => (leader.Usage.MemoryBytes + follower.Usage.MemoryBytes) / MiB),
-            ("open files", 1.1, () => CountOfNodes("fd")),
-            ("threads", 1.1, () => CountOfNodes("task")),
+            ("open files", 1.1, () => CountProcEntries("fd")),
+            ("threads", 1.1, () => CountProcEntries("task")),
             ("files of the nodes", 1.1, () => FileSizes().Count()),
             ("their MiB", 1.1, () => FileSizes().Sum() / MiB),
             // Their files stay for a day after they are deleted, so only the backups themselves can be level.
@@ -63,24 +63,24 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
             ("p99 of puts, ms", 1.25, () => P99(static table => table.Puts)),
             ("p99 of gets, ms", 1.25, () => P99(static table => table.Gets)),
         ];
-        Console.WriteLine($"minute; {string.Join("; ", figures.Select(static figure => figure.Name))}");
+        Console.WriteLine($"minute; {string.Join("; ", metrics.Select(static metric => metric.Name))}");
         List<double[]> samples = [];
         int failures = 0;
-        for (long began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began).TotalMinutes < minutes;)
+        for (long startedAt = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(startedAt).TotalMinutes < minutes;)
         {
             failures += await RoundAsync();
-            samples.Add([.. figures.Select(static figure => figure.Measure())]);
-            Console.WriteLine($"{samples.Count,4}{string.Concat(samples[^1].Select(static figure => $"{figure,10:0.#}"))}");
+            samples.Add([.. metrics.Select(static metric => metric.Measure())]);
+            Console.WriteLine($"{samples.Count,4}{string.Concat(samples[^1].Select(static value => $"{value,10:0.#}"))}");
         }
 
         Report report = new(hasGates: true);
-        Report.Begin("last quarter", "the one before");
+        Report.PrintHeader("last quarter", "the one before");
         int quarter = samples.Count / 4;
-        for (int i = 0; i < figures.Length; i++)
+        for (int i = 0; i < metrics.Length; i++)
         {
             double[] half = [.. samples.TakeLast(2 * quarter).Select(sample => sample[i])];
             (double, double) medians = (Report.Median(half[quarter..]), Report.Median(half[..quarter]));
-            report.Add(figures[i].Name, medians, Gate.RatioAtMost(figures[i].MaxGrowth));
+            report.Add(metrics[i].Name, medians, Gate.RatioAtMost(metrics[i].MaxGrowth));
         }
 
         report.Add("failures in the whole time", failures, Gate.AtMost(0));
@@ -92,8 +92,8 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
     private async Task<int> RoundAsync()
     {
         using RegattaClient writer = Connect(leader), reader = Connect(follower);
-        using CancellationTokenSource limit = new(TimeSpan.FromMinutes(2));
-        Task[] clients = [.. _tables.Select(table => table.RunAsync(writer, reader, limit.Token))];
+        using CancellationTokenSource timeout = new(TimeSpan.FromMinutes(2));
+        Task[] clients = [.. _tables.Select(table => table.RunAsync(writer, reader, timeout.Token))];
         await Task.WhenAll(clients).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         Task[] failed = [.. clients.Where(static client => !client.IsCompletedSuccessfully)];
         foreach (string reason in failed.Select(static client => client.Exception?.InnerException?.Message ?? "timed out").Distinct())
@@ -103,7 +103,7 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
 
     private static RegattaClient Connect(Site site) => new(ClientOptions.Of(string.Join(',', site.Endpoints)));
 
-    private int CountOfNodes(string entries) =>
+    private int CountProcEntries(string entries) =>
         leader.Pids.Concat(follower.Pids).Sum(pid => Directory.GetFileSystemEntries($"/proc/{pid}/{entries}").Length);
 
     private IEnumerable<long> FileSizes() => leader.DataDirectories.Concat(follower.DataDirectories)

@@ -29,20 +29,22 @@ internal sealed class SoakTable(string name)
     public async Task RunAsync(RegattaClient leader, RegattaClient follower, CancellationToken token)
     {
         (Puts, Gets) = (new(), new());
-        (IKeyValueTable written, IKeyValueTable read) = (leader.Table(name), follower.Table(name));
+        (IKeyValueTable leaderTable, IKeyValueTable followerTable) = (leader.Table(name), follower.Table(name));
         await Task.Delay(Random.Shared.NextDouble() * Interval, TimeProvider.System, token);
         using PeriodicTimer timer = new(Interval);
         await leader.Leases.GrantAsync(name, LeaseSeconds, token);
         await using HeldLock held = await follower.Leases.LockAsync(name, ByteString.CopyFromUtf8("lock"), LeaseSeconds, token);
-        await using IAsyncEnumerator<TableChange> events = read.WatchAsync("key/", held.CreateRevision, token).GetAsyncEnumerator(token);
+        await using IAsyncEnumerator<TableChange> events =
+            followerTable.WatchAsync("key/", held.CreateRevision, token).GetAsyncEnumerator(token);
         while (Puts.Count < PutsPerRound && await timer.WaitForNextTickAsync(token))
         {
             string key = $"key/{_puts++ % Keys}";
             Random.Shared.NextBytes(_value);
-            long revision = await TimedAsync(Puts, () => written.PutAsync(key, _value, token));
+            long revision = await TimedAsync(Puts, () => leaderTable.PutAsync(key, _value, token));
             if (!await events.MoveNextAsync() || events.Current.Revision != revision)
                 throw new IOException($"the watch of {name} did not get revision {revision} next");
-            if (await TimedAsync(Gets, () => read.GetAsync(key, token)) is not { } found || !found.Value.Span.SequenceEqual(_value))
+            if (await TimedAsync(Gets, () => followerTable.GetAsync(key, token)) is not { } record
+                || !record.Value.Span.SequenceEqual(_value))
                 throw new IOException($"the follower site lacks the value of revision {revision} of {name}");
         }
 
@@ -52,9 +54,9 @@ internal sealed class SoakTable(string name)
 
     private static async Task<T> TimedAsync<T>(LatencyHistogram latencies, Func<Task<T>> call)
     {
-        long began = Stopwatch.GetTimestamp();
-        T answer = await call();
-        latencies.Add(Stopwatch.GetElapsedTime(began));
-        return answer;
+        long startedAt = Stopwatch.GetTimestamp();
+        T result = await call();
+        latencies.Add(Stopwatch.GetElapsedTime(startedAt));
+        return result;
     }
 }

@@ -24,7 +24,7 @@ let private add (subject: Subject) kind attributes =
 
 let private withProxy (body: Subject -> System.Threading.Tasks.Task<unit>) (subject: Subject) =
     task {
-        let! _ = subject.SendAsync("POST", "/proxies", ProxyApiTests.down)
+        let! _ = subject.SendAsync("POST", "/proxies", ProxyApiTests.downProxy)
         do! body subject
     }
 
@@ -38,8 +38,8 @@ let private perKind kind names =
               (withProxy (fun subject ->
                   task {
                       let! reply = add subject kind "{}"
-                      Raw.isJson reply 200
-                      Raw.same (attributes reply) (object' [ for name in names -> name, "0" ]) "attributes"
+                      Raw.expectJson reply 200
+                      Raw.expectSame (attributes reply) (object' [ for name in names -> name, "0" ]) "attributes"
                   }))
 
           Subject.test
@@ -49,8 +49,8 @@ let private perKind kind names =
                       for value in [ 1L; 9_007_199_254_740_993L; System.Int64.MaxValue ] do
                           let sent = object' [ for name in names -> name, string value ]
                           let! reply = add subject kind sent
-                          Raw.isJson reply 200
-                          Raw.same (attributes reply) sent "attributes"
+                          Raw.expectJson reply 200
+                          Raw.expectSame (attributes reply) sent "attributes"
                   }))
 
           Subject.test
@@ -60,7 +60,7 @@ let private perKind kind names =
                       for name in names do
                           for value in [ "1.5"; "1.0"; "1e3"; "\"1\""; "true"; "[]"; "{}"; "9223372036854775808" ] do
                               let! reply = add subject kind (object' [ name, value ])
-                              Raw.badBody reply
+                              Raw.expectBadBody reply
                   })) ]
 
 let tests =
@@ -77,17 +77,17 @@ let tests =
                           if kind <> "bandwidth" then
                               let sent = object' [ for name in names -> name, "-1" ]
                               let! reply = add subject kind sent
-                              Raw.isJson reply 200
-                              Raw.same (attributes reply) sent kind
+                              Raw.expectJson reply 200
+                              Raw.expectSame (attributes reply) sent kind
                   }))
 
-          Subject.testOwn
+          Subject.testInProcess
               "a negative rate is 400"
               (withProxy (fun subject ->
                   task {
                       let! added = add subject "bandwidth" """{"rate":-1}"""
-                      Raw.badBody added
+                      Raw.expectBadBody added
                       let! _ = add subject "bandwidth" """{"rate":1}"""
                       let! updated = subject.SendAsync("PATCH", "/proxies/p/toxics/t", """{"attributes":{"rate":-1}}""")
-                      Raw.badBody updated
+                      Raw.expectBadBody updated
                   })) ]

@@ -13,28 +13,28 @@ let tests =
               Line.test $"of {rate} KB/s delays {count} bytes accordingly, and loses none" (fun line ->
                   task {
                       let! _ = line.AddAsync(Upstream, Toxic.Bandwidth rate)
-                      use! ends = line.ConnectAsync()
+                      use! sockets = line.ConnectAsync()
                       let bytes = Wire.bytes Seed.current count
                       let clock = Stopwatch.StartNew()
-                      do! Wire.send ends.Client bytes
-                      let! arrived = Wire.exactly ends.Server count
+                      do! Wire.send sockets.Client bytes
+                      let! arrived = Wire.readExactly sockets.Server count
                       // A KB is 1,000 bytes. A timer's lateness is made up for, and what is a rounding of it is not looked at.
-                      let least = TimeSpan.FromMilliseconds(0.9 * float count / float rate)
-                      Expect.isGreaterThanOrEqual clock.Elapsed least "it took as long"
+                      let minDuration = TimeSpan.FromMilliseconds(0.9 * float count / float rate)
+                      Expect.isGreaterThanOrEqual clock.Elapsed minDuration "it took as long"
                       Expect.isTrue (arrived = bytes) "bytes"
                   })
 
           Line.test "of 0 blocks its own stream until it is removed" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let! name = line.AddAsync(Upstream, Toxic.Bandwidth 0L)
                   let bytes = Wire.bytes Seed.current 300_000
-                  let sending = Wire.send ends.Client bytes
-                  do! Wire.send ends.Server [| 1uy |]
-                  let! _ = Wire.exactly ends.Client 1
-                  Expect.equal ends.Server.Available 0 "nothing came"
+                  let sending = Wire.send sockets.Client bytes
+                  do! Wire.send sockets.Server [| 1uy |]
+                  let! _ = Wire.readExactly sockets.Client 1
+                  Expect.equal sockets.Server.Available 0 "nothing came"
                   do! line.RemoveAsync name
-                  let! arrived = Wire.exactly ends.Server bytes.Length
+                  let! arrived = Wire.readExactly sockets.Server bytes.Length
                   do! sending
                   Expect.isTrue (arrived = bytes) "bytes"
               })
@@ -42,11 +42,11 @@ let tests =
           Line.test "of 0 stops blocking when it is updated" (fun line ->
               task {
                   let! name = line.AddAsync(Downstream, Toxic.Bandwidth 0L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 300_000
-                  let sending = Wire.send ends.Server bytes
+                  let sending = Wire.send sockets.Server bytes
                   do! line.UpdateAsync(name, Toxic.Bandwidth 100_000L, 1.0f)
-                  let! arrived = Wire.exactly ends.Client bytes.Length
+                  let! arrived = Wire.readExactly sockets.Client bytes.Length
                   do! sending
                   Expect.isTrue (arrived = bytes) "bytes"
               })
@@ -54,9 +54,9 @@ let tests =
           Line.test "without a limit is a high rate" (fun line ->
               task {
                   let! _ = line.AddAsync(Upstream, Toxic.Bandwidth 1_000_000_000_000L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 100_000
-                  do! Wire.send ends.Client bytes
-                  let! arrived = Wire.exactly ends.Server bytes.Length
+                  do! Wire.send sockets.Client bytes
+                  let! arrived = Wire.readExactly sockets.Server bytes.Length
                   Expect.isTrue (arrived = bytes) "bytes"
               }) ]

@@ -7,7 +7,7 @@ open Regatta.Testing
 open Regatta.Toxiproxy
 
 /// A toxic that loses nothing and does not take long.
-let private harmless (random: Random) =
+let private losslessToxic (random: Random) =
     match random.Next 8 with
     | 0 -> Toxic.Latency(random.NextInt64 4L, random.NextInt64 4L)
     | 1 -> Toxic.Bandwidth(5_000L + random.NextInt64 100_000L)
@@ -24,7 +24,7 @@ let private toxicityOf (random: Random) toxic =
     | _ -> [| 0.0f; 0.5f; 1.0f |][random.Next 3]
 
 let private draw (random: Random) name =
-    let toxic = harmless random
+    let toxic = losslessToxic random
 
     { Name = Some $"t{name}"
       Toxic = toxic
@@ -32,25 +32,25 @@ let private draw (random: Random) name =
       Toxicity = toxicityOf random toxic }
 
 /// Adds, updates and removes toxics while bytes flow.
-let private disturb (line: Line) (random: Random) (there: ResizeArray<NewToxic>) steps =
+let private churnToxics (line: Line) (random: Random) (toxics: ResizeArray<NewToxic>) steps =
     task {
         for step in 1..steps do
             match random.Next 3 with
             | 0 ->
                 let toxic = draw random $"{100 + step}"
                 let! _ = line.AddAsync toxic
-                there.Add toxic
-            | 1 when there.Count > 0 ->
-                let index = random.Next there.Count
-                do! line.RemoveAsync(Option.get there[index].Name)
-                there.RemoveAt index
-            | 2 when there.Count > 0 ->
-                let toxic = there[random.Next there.Count]
+                toxics.Add toxic
+            | 1 when toxics.Count > 0 ->
+                let index = random.Next toxics.Count
+                do! line.RemoveAsync(Option.get toxics[index].Name)
+                toxics.RemoveAt index
+            | 2 when toxics.Count > 0 ->
+                let toxic = toxics[random.Next toxics.Count]
                 do! line.UpdateAsync(Option.get toxic.Name, toxic.Toxic, toxicityOf random toxic.Toxic)
             | _ -> ()
     }
 
-let private parts (random: Random) (bytes: byte array) (socket: Net.Sockets.Socket) =
+let private sendInChunks (random: Random) (bytes: byte array) (socket: Net.Sockets.Socket) =
     task {
         let mutable rest = bytes
 
@@ -60,30 +60,33 @@ let private parts (random: Random) (bytes: byte array) (socket: Net.Sockets.Sock
             rest <- rest[length..]
     }
 
-let private carry (line: Line) (seed: int) =
+let private transfer (line: Line) (seed: int) =
     task {
         let random = Random seed
-        let there = ResizeArray [ for i in 0 .. random.Next 5 -> draw random $"{i}" ]
+        let toxics = ResizeArray [ for i in 0 .. random.Next 5 -> draw random $"{i}" ]
 
-        for toxic in there do
+        for toxic in toxics do
             let! _ = line.AddAsync toxic
             ()
 
-        use! ends = line.ConnectAsync()
+        use! sockets = line.ConnectAsync()
         let up = Wire.bytes seed (random.Next 250_000)
         let down = Wire.bytes (seed + 1) (random.Next 250_000)
-        let receiving = Task.WhenAll [| Wire.exactly ends.Server up.Length; Wire.exactly ends.Client down.Length |]
-        let sending = Task.WhenAll [| parts (Random(seed + 2)) up ends.Client; parts (Random(seed + 3)) down ends.Server |]
-        do! disturb line random there (random.Next 12)
+        let receiving = Task.WhenAll [| Wire.readExactly sockets.Server up.Length; Wire.readExactly sockets.Client down.Length |]
+
+        let sending =
+            Task.WhenAll [| sendInChunks (Random(seed + 2)) up sockets.Client; sendInChunks (Random(seed + 3)) down sockets.Server |]
+
+        do! churnToxics line random toxics (random.Next 12)
         let! _ = sending
         let! arrived = receiving
         if arrived[0] <> up || arrived[1] <> down then failtest "the bytes are not the same"
-        ends.Client.Dispose()
-        let! left, ending = Wire.rest ends.Server
+        sockets.Client.Dispose()
+        let! left, closeKind = Wire.readToEnd sockets.Server
         Expect.isEmpty left "no more bytes"
-        Expect.equal ending Wire.Closed "ending"
+        Expect.equal closeKind Wire.Closed "ending"
 
-        for toxic in there do
+        for toxic in toxics do
             do! line.RemoveAsync(Option.get toxic.Name)
     }
 
@@ -94,7 +97,7 @@ let tests =
                 let seed = Seed.current + case * 10
 
                 try
-                    do! carry line seed
+                    do! transfer line seed
                 with e ->
                     failtest $"with seed {seed}: {e}"
         })

@@ -31,7 +31,7 @@ let tests =
         [ Subject.test "creates, shows, lists, changes and deletes proxies" (fun subject ->
               task {
                   let client = subject.Client
-                  let! made = Subject.ok (client.CreateProxyAsync(plain, token ()))
+                  let! created = Subject.ok (client.CreateProxyAsync(plain, token ()))
 
                   let expected: Proxy =
                       { Name = "p"
@@ -40,9 +40,9 @@ let tests =
                         Enabled = false
                         Toxics = [] }
 
-                  Expect.equal made expected "made"
-                  let! shown = Subject.ok (client.ProxyAsync("p", token ()))
-                  Expect.equal shown expected "shown"
+                  Expect.equal created expected "made"
+                  let! fetched = Subject.ok (client.ProxyAsync("p", token ()))
+                  Expect.equal fetched expected "shown"
                   let! listed = Subject.ok (client.ProxiesAsync(token ()))
                   Expect.equal listed (Map [ "p", expected ]) "listed"
                   let! enabled = Subject.ok (client.UpdateProxyAsync("p", ProxyChange.enable, token ()))
@@ -64,12 +64,12 @@ let tests =
 
                   for stream in [ Upstream; Downstream ] do
                       for toxic in kinds do
-                          let wanted = { Name = Some "t x"; Toxic = toxic; Stream = stream; Toxicity = 0.3f }
-                          let! added = Subject.ok (client.AddToxicAsync("p", wanted, token ()))
+                          let requested = { Name = Some "t x"; Toxic = toxic; Stream = stream; Toxicity = 0.3f }
+                          let! added = Subject.ok (client.AddToxicAsync("p", requested, token ()))
                           let expected: ProxyToxic = { Name = "t x"; Toxic = toxic; Stream = stream; Toxicity = 0.3f }
                           Expect.equal added expected "added"
-                          let! shown = Subject.ok (client.ToxicAsync("p", "t x", token ()))
-                          Expect.equal shown expected "shown"
+                          let! fetched = Subject.ok (client.ToxicAsync("p", "t x", token ()))
+                          Expect.equal fetched expected "shown"
                           let! listed = Subject.ok (client.ToxicsAsync("p", token ()))
                           Expect.equal listed [ expected ] "listed"
                           let! proxy = Subject.ok (client.ProxyAsync("p", token ()))
@@ -92,8 +92,8 @@ let tests =
                   let client = subject.Client
                   let! nothing = Subject.ok (client.PopulateAsync([], token ()))
                   Expect.isEmpty nothing "nothing"
-                  let! made = Subject.ok (client.PopulateAsync([ plain; { plain with Name = "q" } ], token ()))
-                  Expect.equal (made |> List.map _.Name) [ "p"; "q" ] "made"
+                  let! created = Subject.ok (client.PopulateAsync([ plain; { plain with Name = "q" } ], token ()))
+                  Expect.equal (created |> List.map _.Name) [ "p"; "q" ] "made"
                   let! _ = Subject.ok (client.AddToxicAsync("p", NewToxic.on Upstream Toxic.Noop, token ()))
                   do! Subject.ok (client.ResetAsync(token ()))
                   let! proxies = Subject.ok (client.ProxiesAsync(token ()))
@@ -123,9 +123,9 @@ let tests =
                   expect 404 "proxy not found" error
                   let! error = Subject.refused (client.PopulateAsync([ { plain with Upstream = "" } ], token ()))
                   expect 400 "missing required field: upstream at proxy 1" error
-                  use taken = new TcpListener(IPAddress.Loopback, 0)
-                  taken.Start()
-                  let change = { ProxyChange.enable with Listen = Some(string taken.LocalEndpoint) }
+                  use occupied = new TcpListener(IPAddress.Loopback, 0)
+                  occupied.Start()
+                  let change = { ProxyChange.enable with Listen = Some(string occupied.LocalEndpoint) }
                   let! error = Subject.refused (client.UpdateProxyAsync("p", change, token ()))
                   Expect.equal error.Status 500 "status"
               })

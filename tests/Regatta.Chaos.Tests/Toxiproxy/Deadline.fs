@@ -4,6 +4,6 @@ module Regatta.Chaos.Tests.Toxiproxy.Deadline
 open System
 open System.Threading
 
-let private patience = TimeSpan.FromSeconds 60.0
+let private timeout = TimeSpan.FromSeconds 60.0
 
-let token () = (new CancellationTokenSource(patience)).Token
+let token () = (new CancellationTokenSource(timeout)).Token

@@ -7,7 +7,7 @@ open System.Threading
 open Expecto
 open Regatta.Toxiproxy
 
-let private ages = 3_600_000L
+let private oneHourMs = 3_600_000L
 
 let private refuses (address: string) =
     task {
@@ -39,7 +39,7 @@ let tests =
                   use! plain = Wire.connect proxy.Listen
                   use! plainServer = listener.AcceptSocketAsync(Deadline.token ())
 
-                  for toxic in [ Toxic.Latency(ages, 0L); Toxic.Slicer(1L, 0L, ages); Toxic.SlowClose ages ] do
+                  for toxic in [ Toxic.Latency(oneHourMs, 0L); Toxic.Slicer(1L, 0L, oneHourMs); Toxic.SlowClose oneHourMs ] do
                       let! _ = Subject.ok (client.AddToxicAsync("p", NewToxic.on Upstream toxic, Deadline.token ()))
                       ()
 
@@ -50,7 +50,7 @@ let tests =
                   do! (server :> IAsyncDisposable).DisposeAsync()
 
                   for socket in [ plain; plainServer; held; heldServer ] do
-                      let! bytes, _ = Wire.rest socket
+                      let! bytes, _ = Wire.readToEnd socket
                       Expect.isEmpty bytes "bytes"
 
                   let! proxyGone = refuses proxy.Listen
@@ -66,20 +66,20 @@ let tests =
                           Subject.using 1 (fun subject ->
                               Line.on subject (fun line ->
                                   task {
-                                      use! ends = line.ConnectAsync()
-                                      do! Wire.send ends.Client [| 1uy |]
-                                      let! _ = Wire.exactly ends.Server 1
+                                      use! sockets = line.ConnectAsync()
+                                      do! Wire.send sockets.Client [| 1uy |]
+                                      let! _ = Wire.readExactly sockets.Server 1
                                       ()
                                   }))
               })
 
           testCaseTask "two servers have separate proxies" (fun () ->
-              Subject.using 1 (fun one ->
-                  Subject.using 2 (fun two ->
+              Subject.using 1 (fun first ->
+                  Subject.using 2 (fun second ->
                       task {
-                          let! _ = one.SendAsync("POST", "/proxies", ProxyApiTests.down)
-                          let! reply = two.SendAsync("GET", "/proxies/p")
-                          Raw.refusal reply 404 "proxy not found"
+                          let! _ = first.SendAsync("POST", "/proxies", ProxyApiTests.downProxy)
+                          let! reply = second.SendAsync("GET", "/proxies/p")
+                          Raw.expectError reply 404 "proxy not found"
                       })))
 
           testCaseTask "a start that is cancelled starts nothing" (fun () ->

@@ -7,7 +7,7 @@ open System.Threading.Tasks
 open Regatta.Toxiproxy
 
 /// The two ends of a connection that leads through a proxy.
-type Ends(client: Socket, server: Socket) =
+type SocketPair(client: Socket, server: Socket) =
     member _.Client = client
     member _.Server = server
 
@@ -32,7 +32,7 @@ type Line(subject: Subject, listener: TcpListener, proxy: Proxy) =
             let! client = Wire.connect proxy.Listen
             let! server = listener.AcceptSocketAsync(token ())
             server.NoDelay <- true
-            return new Ends(client, server)
+            return new SocketPair(client, server)
         }
 
     /// The server's end of a connection that was made elsewhere.
@@ -87,4 +87,4 @@ module Line =
     let test name (body: Line -> Task<unit>) = Subject.test name (fun subject -> on subject body)
 
     /// A test of a line on our own server.
-    let testOwn name (body: Line -> Task<unit>) = Subject.testOwn name (fun subject -> on subject body)
+    let testInProcess name (body: Line -> Task<unit>) = Subject.testInProcess name (fun subject -> on subject body)

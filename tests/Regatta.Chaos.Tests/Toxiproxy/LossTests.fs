@@ -7,13 +7,14 @@ open Expecto
 open Regatta.Testing
 open Regatta.Toxiproxy
 
-let private ends' stream (ends: Ends) = if stream = Upstream then ends.Client, ends.Server else ends.Server, ends.Client
+let private senderAndReceiver stream (sockets: SocketPair) =
+    if stream = Upstream then sockets.Client, sockets.Server else sockets.Server, sockets.Client
 
 let private endsWith expected (socket: Socket) what =
     task {
-        let! bytes, ending = Wire.rest socket
+        let! bytes, closeKind = Wire.readToEnd socket
         Expect.isEmpty bytes what
-        Expect.equal ending expected what
+        Expect.equal closeKind expected what
     }
 
 let private timeout =
@@ -23,50 +24,50 @@ let private timeout =
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.Timeout 150L)
                   let clock = Stopwatch.StartNew()
-                  use! ends = line.ConnectAsync()
-                  do! Wire.send ends.Server [| 1uy; 2uy |]
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  use! sockets = line.ConnectAsync()
+                  do! Wire.send sockets.Server [| 1uy; 2uy |]
+                  do! endsWith Wire.Closed sockets.Client "the client"
                   Expect.isGreaterThanOrEqual clock.Elapsed (TimeSpan.FromMilliseconds 150.0) "it took as long"
-                  do! endsWith Wire.Closed ends.Server "the server"
+                  do! endsWith Wire.Closed sockets.Server "the server"
               })
 
           Line.test "closes existing connections, too" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let! _ = line.AddAsync(Upstream, Toxic.Timeout 1L)
-                  do! endsWith Wire.Closed ends.Server "the server"
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  do! endsWith Wire.Closed sockets.Server "the server"
+                  do! endsWith Wire.Closed sockets.Client "the client"
               })
 
           Line.test "of 0 drops its stream's data and does not affect the other one, and closes when it is removed" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let! name = line.AddAsync(Upstream, Toxic.Timeout 0L)
-                  do! Wire.send ends.Client (Wire.bytes Seed.current 500_000)
-                  do! Wire.send ends.Server [| 5uy |]
-                  let! back = Wire.exactly ends.Client 1
-                  Expect.equal back [| 5uy |] "downstream"
+                  do! Wire.send sockets.Client (Wire.bytes Seed.current 500_000)
+                  do! Wire.send sockets.Server [| 5uy |]
+                  let! reply = Wire.readExactly sockets.Client 1
+                  Expect.equal reply [| 5uy |] "downstream"
                   do! line.RemoveAsync name
-                  do! endsWith Wire.Closed ends.Server "the server"
+                  do! endsWith Wire.Closed sockets.Server "the server"
               })
 
           Line.test "of 0 passes the end of the stream" (fun line ->
               task {
                   let! _ = line.AddAsync(Upstream, Toxic.Timeout 0L)
-                  use! ends = line.ConnectAsync()
-                  ends.Client.Dispose()
-                  do! endsWith Wire.Closed ends.Server "the server"
+                  use! sockets = line.ConnectAsync()
+                  sockets.Client.Dispose()
+                  do! endsWith Wire.Closed sockets.Server "the server"
               })
 
           Line.test "of 0 ends with a reset of the proxies" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.Timeout 0L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   // The proxy may still be between the server, which it has reached, and the toxics, which it looks at then.
-                  do! Wire.send ends.Client [| 7uy |]
-                  let! _ = Wire.exactly ends.Server 1
+                  do! Wire.send sockets.Client [| 7uy |]
+                  let! _ = Wire.readExactly sockets.Server 1
                   do! Subject.ok (line.Client.ResetAsync(Deadline.token ()))
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  do! endsWith Wire.Closed sockets.Client "the client"
               }) ]
 
 let private resetPeer =
@@ -76,8 +77,8 @@ let private resetPeer =
               Line.test $"resets both sides when data arrives {stream}" (fun line ->
                   task {
                       let! _ = line.AddAsync(stream, Toxic.ResetPeer 0L)
-                      use! ends = line.ConnectAsync()
-                      let from, into = ends' stream ends
+                      use! sockets = line.ConnectAsync()
+                      let from, into = senderAndReceiver stream sockets
                       do! Wire.send from [| 1uy |]
                       do! endsWith Wire.Reset into "whom it was for"
                       do! endsWith Wire.Reset from "who sent it"
@@ -86,43 +87,43 @@ let private resetPeer =
           Line.test "waits for its timeout" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.ResetPeer 150L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let clock = Stopwatch.StartNew()
-                  do! Wire.send ends.Server [| 1uy |]
-                  do! endsWith Wire.Reset ends.Client "the client"
+                  do! Wire.send sockets.Server [| 1uy |]
+                  do! endsWith Wire.Reset sockets.Client "the client"
                   Expect.isGreaterThanOrEqual clock.Elapsed (TimeSpan.FromMilliseconds 150.0) "it took as long"
               })
 
           Line.test "does not affect the other stream until then" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.ResetPeer 0L)
-                  use! ends = line.ConnectAsync()
-                  do! Wire.send ends.Client [| 1uy |]
-                  let! bytes = Wire.exactly ends.Server 1
+                  use! sockets = line.ConnectAsync()
+                  do! Wire.send sockets.Client [| 1uy |]
+                  let! bytes = Wire.readExactly sockets.Server 1
                   Expect.equal bytes [| 1uy |] "upstream"
               })
 
-          Line.testOwn "resets existing connections, too" (fun line ->
+          Line.testInProcess "resets existing connections, too" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
-                  do! Wire.send ends.Client [| 1uy |]
-                  let! _ = Wire.exactly ends.Server 1
+                  use! sockets = line.ConnectAsync()
+                  do! Wire.send sockets.Client [| 1uy |]
+                  let! _ = Wire.readExactly sockets.Server 1
                   let! _ = line.AddAsync(Downstream, Toxic.ResetPeer 0L)
-                  do! Wire.send ends.Server [| 1uy |]
-                  do! endsWith Wire.Reset ends.Client "the client"
-                  do! endsWith Wire.Reset ends.Server "the server"
+                  do! Wire.send sockets.Server [| 1uy |]
+                  do! endsWith Wire.Reset sockets.Client "the client"
+                  do! endsWith Wire.Reset sockets.Server "the server"
               })
 
-          Line.testOwn "that is removed before any data does nothing" (fun line ->
+          Line.testInProcess "that is removed before any data does nothing" (fun line ->
               task {
                   let! name = line.AddAsync(Downstream, Toxic.ResetPeer 0L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   do! line.RemoveAsync name
-                  do! Wire.send ends.Server [| 1uy |]
-                  let! bytes = Wire.exactly ends.Client 1
+                  do! Wire.send sockets.Server [| 1uy |]
+                  let! bytes = Wire.readExactly sockets.Client 1
                   Expect.equal bytes [| 1uy |] "bytes"
-                  ends.Server.Dispose()
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  sockets.Server.Dispose()
+                  do! endsWith Wire.Closed sockets.Client "the client"
               }) ]
 
 let private limitData =
@@ -133,70 +134,70 @@ let private limitData =
                   Line.test $"closes after exactly {limit} bytes {stream}" (fun line ->
                       task {
                           let! _ = line.AddAsync(stream, Toxic.LimitData(int64 limit))
-                          use! ends = line.ConnectAsync()
-                          let from, into = ends' stream ends
+                          use! sockets = line.ConnectAsync()
+                          let from, into = senderAndReceiver stream sockets
                           let bytes = Wire.bytes Seed.current limit
                           do! Wire.send from bytes
-                          let! arrived, ending = Wire.rest into
+                          let! arrived, closeKind = Wire.readToEnd into
                           Expect.isTrue (arrived = bytes) $"{arrived.Length} bytes arrived"
-                          Expect.equal ending Wire.Closed "ending"
+                          Expect.equal closeKind Wire.Closed "ending"
                       })
 
           Line.test "passes no more bytes" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.LimitData 1_000L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 1_500
-                  do! Wire.send ends.Server bytes
-                  let! arrived = Wire.exactly ends.Client 1_000
+                  do! Wire.send sockets.Server bytes
+                  let! arrived = Wire.readExactly sockets.Client 1_000
                   Expect.isTrue (arrived = bytes[..999]) "bytes"
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  do! endsWith Wire.Closed sockets.Client "the client"
               })
 
           Line.test "counts over many sends" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.LimitData 25L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
 
                   for i in 0..1 do
-                      do! Wire.send ends.Server (Array.create 10 (byte i))
-                      let! arrived = Wire.exactly ends.Client 10
+                      do! Wire.send sockets.Server (Array.create 10 (byte i))
+                      let! arrived = Wire.readExactly sockets.Client 10
                       Expect.equal arrived (Array.create 10 (byte i)) $"send {i}"
 
-                  do! Wire.send ends.Server (Array.create 10 2uy)
-                  let! arrived = Wire.exactly ends.Client 5
+                  do! Wire.send sockets.Server (Array.create 10 2uy)
+                  let! arrived = Wire.readExactly sockets.Client 5
                   Expect.equal arrived (Array.create 5 2uy) "the last ones"
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  do! endsWith Wire.Closed sockets.Client "the client"
               })
 
           Line.test "of 0 closes at the first byte" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.LimitData 0L)
-                  use! ends = line.ConnectAsync()
-                  do! Wire.send ends.Server [| 1uy |]
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  use! sockets = line.ConnectAsync()
+                  do! Wire.send sockets.Server [| 1uy |]
+                  do! endsWith Wire.Closed sockets.Client "the client"
               })
 
           Line.test "keeps its count after an update" (fun line ->
               task {
                   let! name = line.AddAsync(Downstream, Toxic.LimitData 100L)
-                  use! ends = line.ConnectAsync()
-                  do! Wire.send ends.Server (Array.create 10 1uy)
-                  let! _ = Wire.exactly ends.Client 10
+                  use! sockets = line.ConnectAsync()
+                  do! Wire.send sockets.Server (Array.create 10 1uy)
+                  let! _ = Wire.readExactly sockets.Client 10
                   do! line.UpdateAsync(name, Toxic.LimitData 15L, 1.0f)
-                  do! Wire.send ends.Server (Array.create 10 2uy)
-                  let! arrived = Wire.exactly ends.Client 5
+                  do! Wire.send sockets.Server (Array.create 10 2uy)
+                  let! arrived = Wire.readExactly sockets.Client 5
                   Expect.equal arrived (Array.create 5 2uy) "the rest"
-                  do! endsWith Wire.Closed ends.Client "the client"
+                  do! endsWith Wire.Closed sockets.Client "the client"
               })
 
           Line.test "counts only its own stream" (fun line ->
               task {
                   let! _ = line.AddAsync(Downstream, Toxic.LimitData 1L)
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 10_000
-                  do! Wire.send ends.Client bytes
-                  let! arrived = Wire.exactly ends.Server bytes.Length
+                  do! Wire.send sockets.Client bytes
+                  let! arrived = Wire.readExactly sockets.Server bytes.Length
                   Expect.isTrue (arrived = bytes) "upstream"
               }) ]
 

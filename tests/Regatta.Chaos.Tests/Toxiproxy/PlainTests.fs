@@ -7,11 +7,11 @@ open Expecto
 open Regatta.Testing
 open Regatta.Toxiproxy
 
-let private closes (socket: Socket) what =
+let private expectClosed (socket: Socket) what =
     task {
-        let! bytes, ending = Wire.rest socket
+        let! bytes, closeKind = Wire.readToEnd socket
         Expect.isEmpty bytes what
-        Expect.equal ending Wire.Closed what
+        Expect.equal closeKind Wire.Closed what
     }
 
 let tests =
@@ -19,35 +19,40 @@ let tests =
         "without toxics"
         [ Line.test "all bytes arrive in order, in both directions at once" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
-                  let there = Wire.bytes Seed.current 3_000_000
-                  let back = Wire.bytes (Seed.current + 1) 2_000_000
-                  let sending = Task.WhenAll [| Wire.send ends.Client there; Wire.send ends.Server back |]
-                  let receiving = Task.WhenAll [| Wire.exactly ends.Server there.Length; Wire.exactly ends.Client back.Length |]
+                  use! sockets = line.ConnectAsync()
+                  let upstreamBytes = Wire.bytes Seed.current 3_000_000
+                  let downstreamBytes = Wire.bytes (Seed.current + 1) 2_000_000
+                  let sending = Task.WhenAll [| Wire.send sockets.Client upstreamBytes; Wire.send sockets.Server downstreamBytes |]
+
+                  let receiving =
+                      Task.WhenAll
+                          [| Wire.readExactly sockets.Server upstreamBytes.Length
+                             Wire.readExactly sockets.Client downstreamBytes.Length |]
+
                   let! _ = sending
                   let! received = receiving
-                  Expect.isTrue (received[0] = there) "upstream"
-                  Expect.isTrue (received[1] = back) "downstream"
+                  Expect.isTrue (received[0] = upstreamBytes) "upstream"
+                  Expect.isTrue (received[1] = downstreamBytes) "downstream"
               })
 
           Line.test "many connections do not mix their bytes" (fun line ->
               task {
-                  let one seed =
+                  let runClient seed =
                       task {
                           use! client = Wire.connect line.Address
                           let bytes = Wire.bytes seed 5_000
                           do! Wire.send client bytes
-                          let! back = Wire.exactly client bytes.Length
-                          Expect.isTrue (back = bytes) $"connection {seed}"
+                          let! echoed = Wire.readExactly client bytes.Length
+                          Expect.isTrue (echoed = bytes) $"connection {seed}"
                       }
 
-                  let echo (ends: Socket) =
+                  let echo (socket: Socket) =
                       task {
-                          let! bytes = Wire.exactly ends 5_000
-                          do! Wire.send ends bytes
+                          let! bytes = Wire.readExactly socket 5_000
+                          do! Wire.send socket bytes
                       }
 
-                  let clients = [| for seed in 1..50 -> one seed |]
+                  let clients = [| for seed in 1..50 -> runClient seed |]
 
                   for _ in 1..50 do
                       use! server = line.AcceptAsync()
@@ -59,39 +64,39 @@ let tests =
 
           Line.test "what was sent before the end arrives, and then the end, when the client closes" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 500_000
-                  do! Wire.send ends.Client bytes
-                  ends.Client.Dispose()
-                  let! arrived, ending = Wire.rest ends.Server
+                  do! Wire.send sockets.Client bytes
+                  sockets.Client.Dispose()
+                  let! arrived, closeKind = Wire.readToEnd sockets.Server
                   Expect.isTrue (arrived = bytes) "bytes"
-                  Expect.equal ending Wire.Closed "ending"
+                  Expect.equal closeKind Wire.Closed "ending"
               })
 
           Line.test "what was sent before the end arrives, and then the end, when the server closes" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 500_000
-                  do! Wire.send ends.Server bytes
-                  ends.Server.Dispose()
-                  let! arrived, ending = Wire.rest ends.Client
+                  do! Wire.send sockets.Server bytes
+                  sockets.Server.Dispose()
+                  let! arrived, closeKind = Wire.readToEnd sockets.Client
                   Expect.isTrue (arrived = bytes) "bytes"
-                  Expect.equal ending Wire.Closed "ending"
+                  Expect.equal closeKind Wire.Closed "ending"
               })
 
           Line.test "a side that ends its stream ends the connection for both" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
-                  ends.Client.Shutdown SocketShutdown.Send
-                  do! closes ends.Server "the server"
-                  do! closes ends.Client "the client"
+                  use! sockets = line.ConnectAsync()
+                  sockets.Client.Shutdown SocketShutdown.Send
+                  do! expectClosed sockets.Server "the server"
+                  do! expectClosed sockets.Client "the client"
               })
 
           Line.test "if the server is unreachable, the client's connection is closed" (fun line ->
               task {
                   line.StopServer()
                   use! client = Wire.connect line.Address
-                  do! closes client "the client"
+                  do! expectClosed client "the client"
               })
 
           Line.test "disabling closes the listener and all connections" (fun line ->
@@ -100,9 +105,9 @@ let tests =
                   use! second = line.ConnectAsync()
                   do! line.ChangeAsync ProxyChange.disable
 
-                  for ends in [ first; second ] do
-                      do! closes ends.Client "client"
-                      do! closes ends.Server "server"
+                  for sockets in [ first; second ] do
+                      do! expectClosed sockets.Client "client"
+                      do! expectClosed sockets.Server "server"
 
                   let! refused =
                       task {
@@ -117,51 +122,51 @@ let tests =
                   do! line.ChangeAsync ProxyChange.enable
                   use! third = line.ConnectAsync()
                   do! Wire.send third.Client [| 1uy |]
-                  let! bytes = Wire.exactly third.Server 1
+                  let! bytes = Wire.readExactly third.Server 1
                   Expect.equal bytes [| 1uy |] "enabled again"
               })
 
           Line.test "disabling ends a connection whose client does not read" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
-                  let sending = Wire.sendUntilBroken ends.Server (Array.zeroCreate 100_000)
+                  use! sockets = line.ConnectAsync()
+                  let sending = Wire.sendUntilBroken sockets.Server (Array.zeroCreate 100_000)
                   do! line.ChangeAsync ProxyChange.disable
                   do! sending
               })
 
           Line.test "deleting a proxy closes its connections" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   do! Subject.ok (line.Client.DeleteProxyAsync(Line.Name, Deadline.token ()))
-                  do! closes ends.Client "client"
-                  do! closes ends.Server "server"
+                  do! expectClosed sockets.Client "client"
+                  do! expectClosed sockets.Server "server"
               })
 
           Line.test "a new upstream closes the connections, and new ones lead there" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   use other = new TcpListener(IPAddress.Loopback, 0)
                   other.Start()
                   do! line.ChangeAsync { ProxyChange.none with Upstream = Some(string other.LocalEndpoint) }
-                  do! closes ends.Client "client"
-                  do! closes ends.Server "server"
+                  do! expectClosed sockets.Client "client"
+                  do! expectClosed sockets.Server "server"
                   use! client = Wire.connect line.Address
                   use! server = other.AcceptSocketAsync(Deadline.token ())
                   do! Wire.send client [| 7uy |]
-                  let! bytes = Wire.exactly server 1
+                  let! bytes = Wire.readExactly server 1
                   Expect.equal bytes [| 7uy |] "the other server"
               })
 
           Line.test "populating keeps connections if the addresses are equal, and closes them otherwise" (fun line ->
               task {
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let! proxy = Subject.ok (line.Client.ProxyAsync(Line.Name, Deadline.token ()))
                   let same: NewProxy = { Name = proxy.Name; Listen = proxy.Listen; Upstream = proxy.Upstream; Enabled = true }
                   let! _ = Subject.ok (line.Client.PopulateAsync([ same ], Deadline.token ()))
-                  do! Wire.send ends.Client [| 1uy |]
-                  let! bytes = Wire.exactly ends.Server 1
+                  do! Wire.send sockets.Client [| 1uy |]
+                  let! bytes = Wire.readExactly sockets.Server 1
                   Expect.equal bytes [| 1uy |] "it is still there"
                   let! _ = Subject.ok (line.Client.PopulateAsync([ { same with Upstream = "127.0.0.1:9" } ], Deadline.token ()))
-                  do! closes ends.Client "client"
-                  do! closes ends.Server "server"
+                  do! expectClosed sockets.Client "client"
+                  do! expectClosed sockets.Server "server"
               }) ]

@@ -5,15 +5,15 @@ open System.Net.Sockets
 open Expecto
 
 /// A proxy whose upstream does not listen.
-let down = """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9","enabled":false}"""
+let downProxy = """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9","enabled":false}"""
 
-let private downAsReplied = """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9","enabled":false,"toxics":[]}"""
+let private downProxyReply = """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9","enabled":false,"toxics":[]}"""
 
 /// The replies' fields that are promised; a server may have more.
 let private check (node: System.Text.Json.Nodes.JsonNode) (expected: string) what =
     let copy = node.DeepClone().AsObject()
     copy.Remove "Logger" |> ignore
-    Raw.same copy expected what
+    Raw.expectSame copy expected what
 
 let tests =
     testList
@@ -21,30 +21,30 @@ let tests =
         [ Subject.test "none exist at first" (fun subject ->
               task {
                   let! reply = subject.SendAsync("GET", "/proxies")
-                  Raw.isJson reply 200
-                  Raw.same (Raw.json reply) "{}" "proxies"
+                  Raw.expectJson reply 200
+                  Raw.expectSame (Raw.json reply) "{}" "proxies"
               })
 
           Subject.test "a created one is returned with 201, shown, and listed by its name" (fun subject ->
               task {
-                  let! made = subject.SendAsync("POST", "/proxies", down)
-                  Raw.isJson made 201
-                  check (Raw.json made) downAsReplied "made"
-                  let! shown = subject.SendAsync("GET", "/proxies/p")
-                  Raw.isJson shown 200
-                  check (Raw.json shown) downAsReplied "shown"
+                  let! created = subject.SendAsync("POST", "/proxies", downProxy)
+                  Raw.expectJson created 201
+                  check (Raw.json created) downProxyReply "made"
+                  let! fetched = subject.SendAsync("GET", "/proxies/p")
+                  Raw.expectJson fetched 200
+                  check (Raw.json fetched) downProxyReply "shown"
                   let! listed = subject.SendAsync("GET", "/proxies")
 
                   match Raw.json(listed)["p"] with
                   | null -> failtest "it is not listed"
-                  | node -> check node downAsReplied "listed"
+                  | node -> check node downProxyReply "listed"
               })
 
           Subject.test "one is enabled by default, and port 0 is resolved" (fun subject ->
               task {
-                  let! made = subject.SendAsync("POST", "/proxies", """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9"}""")
-                  Raw.isJson made 201
-                  let node = Raw.json made
+                  let! created = subject.SendAsync("POST", "/proxies", """{"name":"p","listen":"127.0.0.1:0","upstream":"127.0.0.1:9"}""")
+                  Raw.expectJson created 201
+                  let node = Raw.json created
                   Expect.equal (string node["enabled"]) "true" "enabled"
                   let listen = IPEndPoint.Parse(string node["listen"])
                   Expect.equal listen.Address IPAddress.Loopback "host"
@@ -55,52 +55,52 @@ let tests =
 
           Subject.test "a host name is resolved, too" (fun subject ->
               task {
-                  let! made = subject.SendAsync("POST", "/proxies", """{"name":"p","listen":"localhost:0","upstream":"127.0.0.1:9"}""")
-                  Raw.isJson made 201
-                  Expect.stringStarts (Raw.json(made)["listen"] |> string) "127.0.0.1:" "listen"
+                  let! created = subject.SendAsync("POST", "/proxies", """{"name":"p","listen":"localhost:0","upstream":"127.0.0.1:9"}""")
+                  Raw.expectJson created 201
+                  Expect.stringStarts (Raw.json(created)["listen"] |> string) "127.0.0.1:" "listen"
               })
 
-          Subject.testOwn "an empty host means loopback" (fun subject ->
+          Subject.testInProcess "an empty host means loopback" (fun subject ->
               task {
                   for name, listen in [ "a", "\"\""; "b", "\":0\""; "c", "null" ] do
-                      let! made =
+                      let! created =
                           subject.SendAsync("POST", "/proxies", $$"""{"name":"{{name}}","listen":{{listen}},"upstream":"127.0.0.1:9"}""")
 
-                      Raw.isJson made 201
-                      Expect.stringStarts (Raw.json(made)["listen"] |> string) "127.0.0.1:" listen
+                      Raw.expectJson created 201
+                      Expect.stringStarts (Raw.json(created)["listen"] |> string) "127.0.0.1:" listen
               })
 
           Subject.test "keys are case-insensitive, and unknown ones are ignored" (fun subject ->
               task {
                   let body = """{"NAME":"p","Listen":"127.0.0.1:0","uPstream":"127.0.0.1:9","ENABLED":false,"other":[{}],"toxics":[1]}"""
-                  let! made = subject.SendAsync("POST", "/proxies", body)
-                  Raw.isJson made 201
-                  check (Raw.json made) downAsReplied "made"
+                  let! created = subject.SendAsync("POST", "/proxies", body)
+                  Raw.expectJson created 201
+                  check (Raw.json created) downProxyReply "made"
               })
 
           Subject.test "of repeated keys the last one counts, and null means missing" (fun subject ->
               task {
                   let body = """{"name":"q","listen":"127.0.0.1:0","upstream":"127.0.0.1:9","enabled":false,"Name":"p","enabled":null}"""
 
-                  let! made = subject.SendAsync("POST", "/proxies", body)
-                  Raw.isJson made 201
-                  check (Raw.json made) downAsReplied "made"
+                  let! created = subject.SendAsync("POST", "/proxies", body)
+                  Raw.expectJson created 201
+                  check (Raw.json created) downProxyReply "made"
               })
 
           Subject.test "what follows the JSON value is ignored" (fun subject ->
               task {
-                  let! made = subject.SendAsync("POST", "/proxies", down + " {]")
-                  Raw.isJson made 201
+                  let! created = subject.SendAsync("POST", "/proxies", downProxy + " {]")
+                  Raw.expectJson created 201
               })
 
           Subject.test "names may have any characters" (fun subject ->
               task {
-                  let body = down.Replace("\"p\"", "\"a b?ä\"")
-                  let! made = subject.SendAsync("POST", "/proxies", body)
-                  Raw.isJson made 201
-                  let! shown = subject.SendAsync("GET", "/proxies/a%20b%3F%C3%A4")
-                  Raw.isJson shown 200
-                  Expect.equal (Raw.json(shown)["name"] |> string) "a b?ä" "name"
+                  let body = downProxy.Replace("\"p\"", "\"a b?ä\"")
+                  let! created = subject.SendAsync("POST", "/proxies", body)
+                  Raw.expectJson created 201
+                  let! fetched = subject.SendAsync("GET", "/proxies/a%20b%3F%C3%A4")
+                  Raw.expectJson fetched 200
+                  Expect.equal (Raw.json(fetched)["name"] |> string) "a b?ä" "name"
               })
 
           Subject.test "a missing or empty name or upstream is 400" (fun subject ->
@@ -112,7 +112,7 @@ let tests =
                         """{"name":"p"}""", "upstream"
                         """{"name":"p","upstream":""}""", "upstream" ] do
                       let! reply = subject.SendAsync("POST", "/proxies", body)
-                      Raw.refusal reply 400 $"missing required field: {missing}"
+                      Raw.expectError reply 400 $"missing required field: {missing}"
               })
 
           Subject.test "a body that is not valid JSON is 400" (fun subject ->
@@ -130,25 +130,25 @@ let tests =
                         """{"name":"p","upstream":"a:1","enabled":1}"""
                         """{"name":"p","upstream":"a:1" """ ] do
                       let! reply = subject.SendAsync("POST", "/proxies", body)
-                      Raw.badBody reply
+                      Raw.expectBadBody reply
               })
 
           Subject.test "an existing name is 409" (fun subject ->
               task {
-                  let! _ = subject.SendAsync("POST", "/proxies", down)
-                  let! again = subject.SendAsync("POST", "/proxies", down)
-                  Raw.refusal again 409 "proxy already exists"
+                  let! _ = subject.SendAsync("POST", "/proxies", downProxy)
+                  let! again = subject.SendAsync("POST", "/proxies", downProxy)
+                  Raw.expectError again 409 "proxy already exists"
               })
 
           Subject.test "a port in use is 500, and the proxy is not created" (fun subject ->
               task {
-                  use taken = new TcpListener(IPAddress.Loopback, 0)
-                  taken.Start()
-                  let body = $$"""{"name":"p","listen":"{{taken.LocalEndpoint}}","upstream":"127.0.0.1:9"}"""
+                  use occupied = new TcpListener(IPAddress.Loopback, 0)
+                  occupied.Start()
+                  let body = $$"""{"name":"p","listen":"{{occupied.LocalEndpoint}}","upstream":"127.0.0.1:9"}"""
                   let! reply = subject.SendAsync("POST", "/proxies", body)
-                  Raw.refusal reply 500 $"listen tcp {taken.LocalEndpoint}: bind: address already in use"
-                  let! shown = subject.SendAsync("GET", "/proxies/p")
-                  Expect.equal shown.Status 404 "status"
+                  Raw.expectError reply 500 $"listen tcp {occupied.LocalEndpoint}: bind: address already in use"
+                  let! fetched = subject.SendAsync("GET", "/proxies/p")
+                  Expect.equal fetched.Status 404 "status"
               })
 
           Subject.test "an invalid address is 500" (fun subject ->
@@ -163,12 +163,12 @@ let tests =
 
           Subject.test "a deleted one does not exist" (fun subject ->
               task {
-                  let! _ = subject.SendAsync("POST", "/proxies", down)
+                  let! _ = subject.SendAsync("POST", "/proxies", downProxy)
                   let! deleted = subject.SendAsync("DELETE", "/proxies/p")
                   Expect.equal deleted.Status 204 "status"
                   Expect.equal deleted.Body "" "body"
                   let! again = subject.SendAsync("DELETE", "/proxies/p")
-                  Raw.refusal again 404 "proxy not found"
+                  Raw.expectError again 404 "proxy not found"
               })
 
           Subject.test "a missing one is 404 for every request" (fun subject ->
@@ -185,5 +185,5 @@ let tests =
                         "PATCH", "/toxics/t"
                         "POST", "/toxics/t" ] do
                       let! reply = subject.SendAsync(method, "/proxies/none" + path, "{}")
-                      Raw.refusal reply 404 "proxy not found"
+                      Raw.expectError reply 404 "proxy not found"
               }) ]

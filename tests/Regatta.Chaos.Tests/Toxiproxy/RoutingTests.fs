@@ -44,7 +44,7 @@ let tests =
           Subject.test "what follows a question mark is ignored" (fun subject ->
               task {
                   let! reply = subject.SendAsync("GET", "/proxies?a=b/c")
-                  Raw.isJson reply 200
+                  Raw.expectJson reply 200
               })
 
           Subject.test "the version is JSON with a character set" (fun subject ->

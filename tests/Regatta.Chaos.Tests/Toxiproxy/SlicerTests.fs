@@ -29,8 +29,8 @@ let tests =
                   let pieces = Slicing.lengths (Random seed) average variation length
                   Expect.equal (List.sum pieces) length "together"
                   Expect.all pieces (fun piece -> piece > 0 || length = 0) "not empty"
-                  let longest = float (max 1L average) + float (max 0L variation)
-                  Expect.all pieces (fun piece -> float piece <= longest) "not too long")
+                  let maxSlice = float (max 1L average) + float (max 0L variation)
+                  Expect.all pieces (fun piece -> float piece <= maxSlice) "not too long")
 
           testCase "pieces of a fixed size are halves of halves" (fun () ->
               Expect.equal (Slicing.lengths (Random 1) 25L 0L 100) [ 25; 25; 25; 25 ] "pieces")
@@ -39,22 +39,22 @@ let tests =
               task {
                   let! _ = line.AddAsync(Upstream, Toxic.Slicer(500L, 100L, 0L))
                   let! _ = line.AddAsync(Downstream, Toxic.Slicer(64L, 32L, 1L))
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
 
-                  for from, into in [ ends.Client, ends.Server; ends.Server, ends.Client ] do
+                  for from, into in [ sockets.Client, sockets.Server; sockets.Server, sockets.Client ] do
                       let bytes = Wire.bytes Seed.current 50_000
                       do! Wire.send from bytes
-                      let! arrived = Wire.exactly into bytes.Length
+                      let! arrived = Wire.readExactly into bytes.Length
                       Expect.isTrue (arrived = bytes) "bytes"
               })
 
           Line.test "each piece is followed by the delay" (fun line ->
               task {
                   let! _ = line.AddAsync(Upstream, Toxic.Slicer(10L, 0L, 20_000L))
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let clock = Stopwatch.StartNew()
-                  do! Wire.send ends.Client (Array.zeroCreate 80)
-                  let! _ = Wire.exactly ends.Server 80
+                  do! Wire.send sockets.Client (Array.zeroCreate 80)
+                  let! _ = Wire.readExactly sockets.Server 80
                   // Eight pieces have seven delays between them.
                   Expect.isGreaterThanOrEqual clock.Elapsed (TimeSpan.FromMilliseconds 140.0) "it took as long"
               })
@@ -62,22 +62,22 @@ let tests =
           Line.test "removing it releases the rest" (fun line ->
               task {
                   let! name = line.AddAsync(Upstream, Toxic.Slicer(1L, 0L, 3_600_000_000L))
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 100_000
-                  let sending = Wire.send ends.Client bytes
-                  let! first = Wire.exactly ends.Server 1
+                  let sending = Wire.send sockets.Client bytes
+                  let! first = Wire.readExactly sockets.Server 1
                   do! line.RemoveAsync name
-                  let! rest = Wire.exactly ends.Server (bytes.Length - 1)
+                  let! rest = Wire.readExactly sockets.Server (bytes.Length - 1)
                   do! sending
                   Expect.isTrue (Array.append first rest = bytes) "bytes"
               })
 
-          Line.testOwn "without attributes it slices to single bytes" (fun line ->
+          Line.testInProcess "without attributes it slices to single bytes" (fun line ->
               task {
                   let! _ = line.AddAsync(Upstream, Toxic.Slicer(0L, 0L, 0L))
-                  use! ends = line.ConnectAsync()
+                  use! sockets = line.ConnectAsync()
                   let bytes = Wire.bytes Seed.current 500
-                  do! Wire.send ends.Client bytes
-                  let! arrived = Wire.exactly ends.Server bytes.Length
+                  do! Wire.send sockets.Client bytes
+                  let! arrived = Wire.readExactly sockets.Server bytes.Length
                   Expect.isTrue (arrived = bytes) "bytes"
               }) ]

@@ -46,7 +46,7 @@ type Subject(url: Uri) =
 
 module Subject =
     /// Selects the server under test: one in this process, or that of TOXIPROXY_URL.
-    let private elsewhere =
+    let private externalUrl =
         match Environment.GetEnvironmentVariable "TOXIPROXY_URL" with
         | null
         | "" -> None
@@ -78,7 +78,7 @@ module Subject =
                 do! ok (subject.Client.DeleteProxyAsync(proxy, Deadline.token ()))
         }
 
-    let private onOwn seed (body: Subject -> Task<unit>) =
+    let private onInProcess seed (body: Subject -> Task<unit>) =
         task {
             let! server = ToxiproxyServer.StartAsync(Some seed, Deadline.token ())
 
@@ -93,9 +93,9 @@ module Subject =
         }
 
     /// With a server of this process, whose draws come from this seed.
-    let using seed (body: Subject -> Task<unit>) = AsyncDisposal.run (fun () -> onOwn seed body)
+    let using seed (body: Subject -> Task<unit>) = AsyncDisposal.run (fun () -> onInProcess seed body)
 
-    let private onElsewhere (url: Uri) (body: Subject -> Task<unit>) =
+    let private onExternal (url: Uri) (body: Subject -> Task<unit>) =
         task {
             use subject = new Subject(url)
             do! removeAll subject
@@ -105,14 +105,14 @@ module Subject =
     /// A test that every Toxiproxy server passes.
     let test name (body: Subject -> Task<unit>) =
         testCaseTask name (fun () ->
-            match elsewhere with
-            | Some url -> onElsewhere url body
+            match externalUrl with
+            | Some url -> onExternal url body
             | None -> using Seed.current body)
 
     /// A test of what only our own server promises.
-    let testOwn name (body: Subject -> Task<unit>) =
+    let testInProcess name (body: Subject -> Task<unit>) =
         testCaseTask name (fun () ->
-            match elsewhere with
+            match externalUrl with
             | Some _ -> skiptest "it is about the server of this repository"
             | None -> using Seed.current body)
 
@@ -123,12 +123,12 @@ module Raw =
         | node -> node
 
     /// Compares JSON, whatever the order of the fields.
-    let same (actual: JsonNode) (expected: string) what =
+    let expectSame (actual: JsonNode) (expected: string) what =
         if not (JsonNode.DeepEquals(actual, JsonNode.Parse expected)) then
             failtest $"{what}: expected {expected}, got {actual.ToJsonString()}"
 
     /// An error as the API has them: JSON that is called text.
-    let refusal (reply: RawReply) status (message: string) =
+    let expectError (reply: RawReply) status (message: string) =
         Expect.equal reply.Status status $"status of {reply.Body}"
         Expect.equal reply.ContentType "text/plain; charset=utf-8" "content type"
         let error = json reply
@@ -136,12 +136,12 @@ module Raw =
         Expect.equal (string error["status"]) (string status) "status in the body"
 
     /// A body that is refused: the words after the beginning are the server's own.
-    let badBody (reply: RawReply) =
+    let expectBadBody (reply: RawReply) =
         Expect.equal reply.Status 400 $"status of {reply.Body}"
         Expect.equal reply.ContentType "text/plain; charset=utf-8" "content type"
         let error = json(reply)["error"] |> string
         Expect.stringStarts error "bad request body: " "error"
 
-    let isJson (reply: RawReply) status =
+    let expectJson (reply: RawReply) status =
         Expect.equal reply.Status status $"status of {reply.Body}"
         Expect.equal reply.ContentType "application/json" "content type"

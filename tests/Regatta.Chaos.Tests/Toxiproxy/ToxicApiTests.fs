@@ -6,8 +6,8 @@ open Expecto
 let private test name (body: Subject -> System.Threading.Tasks.Task<unit>) =
     Subject.test name (fun subject ->
         task {
-            let! made = subject.SendAsync("POST", "/proxies", ProxyApiTests.down)
-            Raw.isJson made 201
+            let! created = subject.SendAsync("POST", "/proxies", ProxyApiTests.downProxy)
+            Raw.expectJson created 201
             do! body subject
         })
 
@@ -25,31 +25,31 @@ let tests =
                       """{"attributes":{"latency":100,"jitter":0},"name":"latency_downstream","type":"latency","stream":"downstream","toxicity":1}"""
 
                   let! added = subject.SendAsync("POST", toxics, """{"type":"latency","attributes":{"latency":100}}""")
-                  Raw.isJson added 200
-                  Raw.same (Raw.json added) expected "added"
-                  let! shown = subject.SendAsync("GET", toxics + "/latency_downstream")
-                  Raw.isJson shown 200
-                  Raw.same (Raw.json shown) expected "shown"
+                  Raw.expectJson added 200
+                  Raw.expectSame (Raw.json added) expected "added"
+                  let! fetched = subject.SendAsync("GET", toxics + "/latency_downstream")
+                  Raw.expectJson fetched 200
+                  Raw.expectSame (Raw.json fetched) expected "shown"
                   let! listed = subject.SendAsync("GET", toxics)
-                  Raw.isJson listed 200
-                  Raw.same (Raw.json listed) $"[{expected}]" "listed"
+                  Raw.expectJson listed 200
+                  Raw.expectSame (Raw.json listed) $"[{expected}]" "listed"
                   let! proxy = subject.SendAsync("GET", "/proxies/p")
                   let inside = Raw.json(proxy)["toxics"] |> Option.ofObj |> Option.get
-                  Raw.same inside $"[{expected}]" "in the proxy"
+                  Raw.expectSame inside $"[{expected}]" "in the proxy"
               })
 
           test "none exist at first" (fun subject ->
               task {
                   let! listed = subject.SendAsync("GET", toxics)
-                  Raw.isJson listed 200
-                  Raw.same (Raw.json listed) "[]" "toxics"
+                  Raw.expectJson listed 200
+                  Raw.expectSame (Raw.json listed) "[]" "toxics"
               })
 
           test "upstream ones are listed first, each direction in the order of adding" (fun subject ->
               task {
                   for name, stream in [ "d1", "downstream"; "u1", "upstream"; "d2", "downstream"; "u2", "upstream" ] do
                       let! added = subject.SendAsync("POST", toxics, $$"""{"name":"{{name}}","type":"noop","stream":"{{stream}}"}""")
-                      Raw.isJson added 200
+                      Raw.expectJson added 200
 
                   let! listed = subject.SendAsync("GET", toxics)
                   Expect.equal (names listed) [ "u1"; "u2"; "d1"; "d2" ] "toxics"
@@ -60,7 +60,7 @@ let tests =
                   let body = """{"type":"noop","name":null,"stream":null,"toxicity":null,"attributes":null}"""
                   let! added = subject.SendAsync("POST", toxics, body)
 
-                  Raw.same
+                  Raw.expectSame
                       (Raw.json added)
                       """{"attributes":{},"name":"noop_downstream","type":"noop","stream":"downstream","toxicity":1}"""
                       "added"
@@ -69,7 +69,7 @@ let tests =
           test "the stream is case-insensitive, and returned as it was written" (fun subject ->
               task {
                   let! added = subject.SendAsync("POST", toxics, """{"type":"noop","stream":"UpStream"}""")
-                  Raw.isJson added 200
+                  Raw.expectJson added 200
                   Expect.equal (field added "stream") "UpStream" "stream"
                   Expect.equal (field added "name") "noop_UpStream" "name"
                   let! _ = subject.SendAsync("POST", toxics, """{"type":"noop"}""")
@@ -84,7 +84,7 @@ let tests =
 
                   let! added = subject.SendAsync("POST", toxics, body)
 
-                  Raw.same
+                  Raw.expectSame
                       (Raw.json added)
                       """{"attributes":{"latency":7,"jitter":0},"name":"t","type":"latency","stream":"upstream","toxicity":0.5}"""
                       "added"
@@ -94,21 +94,21 @@ let tests =
               task {
                   for kind in [ "\"nonsense\""; "\"\""; "\"Latency\""; "null" ] do
                       let! reply = subject.SendAsync("POST", toxics, $$"""{"type":{{kind}}}""")
-                      Raw.refusal reply 400 "invalid toxic type"
+                      Raw.expectError reply 400 "invalid toxic type"
               })
 
           test "an unknown stream is 400, before the type is checked" (fun subject ->
               task {
                   for stream in [ "sideways"; "" ] do
                       let! reply = subject.SendAsync("POST", toxics, $$"""{"type":"nonsense","stream":"{{stream}}"}""")
-                      Raw.refusal reply 400 "stream was invalid, can be either upstream or downstream"
+                      Raw.expectError reply 400 "stream was invalid, can be either upstream or downstream"
               })
 
           test "an existing name is 409, in the other stream, too, and before attributes are checked" (fun subject ->
               task {
                   let! _ = subject.SendAsync("POST", toxics, """{"name":"t","type":"noop","stream":"upstream"}""")
                   let! reply = subject.SendAsync("POST", toxics, """{"name":"t","type":"latency","attributes":{"latency":"x"}}""")
-                  Raw.refusal reply 409 "toxic already exists"
+                  Raw.expectError reply 409 "toxic already exists"
               })
 
           test "a body that is not valid JSON is 400, and nothing is added" (fun subject ->
@@ -125,7 +125,7 @@ let tests =
                         """{"type":"noop","attributes":[]}"""
                         """{"type":"noop","attributes":1}""" ] do
                       let! reply = subject.SendAsync("POST", toxics, body)
-                      Raw.badBody reply
+                      Raw.expectBadBody reply
 
                   let! listed = subject.SendAsync("GET", toxics)
                   Expect.equal (names listed) [] "toxics"
@@ -135,7 +135,7 @@ let tests =
               task {
                   for method in [ "GET"; "DELETE"; "PATCH"; "POST" ] do
                       let! reply = subject.SendAsync(method, toxics + "/none", "{}")
-                      Raw.refusal reply 404 "toxic not found"
+                      Raw.expectError reply 404 "toxic not found"
               })
 
           test "a deleted one does not exist, and the others keep their order" (fun subject ->
@@ -164,9 +164,9 @@ let tests =
                         "PATCH", "null", 10, 3, "0.25"
                         "PATCH", """{"attributes":{"latency":0,"jitter":null},"toxicity":1}""", 0, 3, "1" ] do
                       let! reply = subject.SendAsync(method, toxics + "/t", body)
-                      Raw.isJson reply 200
+                      Raw.expectJson reply 200
 
-                      Raw.same
+                      Raw.expectSame
                           (Raw.json reply)
                           $$"""{"attributes":{"latency":{{latency}},"jitter":{{jitter}}},"name":"t","type":"latency","stream":"downstream","toxicity":{{toxicity}}}"""
                           body
@@ -194,9 +194,9 @@ let tests =
                         """{"attributes":[1]}"""
                         """{"toxicity":"x","attributes":{}}""" ] do
                       let! reply = subject.SendAsync("PATCH", toxics + "/t", body)
-                      Raw.badBody reply
+                      Raw.expectBadBody reply
 
-                  let! shown = subject.SendAsync("GET", toxics + "/t")
-                  let attributes = Raw.json(shown)["attributes"] |> Option.ofObj |> Option.get
-                  Raw.same attributes """{"latency":5,"jitter":0}""" "attributes"
+                  let! fetched = subject.SendAsync("GET", toxics + "/t")
+                  let attributes = Raw.json(fetched)["attributes"] |> Option.ofObj |> Option.get
+                  Raw.expectSame attributes """{"latency":5,"jitter":0}""" "attributes"
               }) ]

@@ -7,7 +7,7 @@ open System.Net
 open System.Net.Sockets
 
 /// How a stream ended.
-type Ending =
+type CloseKind =
     | Closed
     | Reset
 
@@ -36,21 +36,21 @@ let sendUntilBroken (socket: Socket) (bytes: byte array) =
                 sending <- false
     }
 
-let private someBefore (socket: Socket) most token =
+let private receiveSome (socket: Socket) maxBytes token =
     task {
-        let buffer = Array.zeroCreate most
+        let buffer = Array.zeroCreate maxBytes
         let! length = socket.ReceiveAsync(Memory buffer, SocketFlags.None, token)
         return buffer[.. length - 1]
     }
 
 /// Exactly so many bytes.
-let exactly (socket: Socket) count =
+let readExactly (socket: Socket) count =
     task {
         let token = Deadline.token ()
         let into = new MemoryStream()
 
         while into.Length < int64 count do
-            let! bytes = someBefore socket (count - int into.Length) token
+            let! bytes = receiveSome socket (count - int into.Length) token
             if bytes.Length = 0 then failwith $"the stream ended after {into.Length} of {count} bytes"
             into.Write(bytes, 0, bytes.Length)
 
@@ -58,21 +58,21 @@ let exactly (socket: Socket) count =
     }
 
 /// All bytes until the end, and how it came.
-let rest (socket: Socket) =
+let readToEnd (socket: Socket) =
     task {
         let token = Deadline.token ()
         let into = new MemoryStream()
-        let mutable ending = None
+        let mutable closeKind = None
 
-        while ending.IsNone do
+        while closeKind.IsNone do
             try
-                let! bytes = someBefore socket 65_536 token
-                if bytes.Length = 0 then ending <- Some Closed
+                let! bytes = receiveSome socket 65_536 token
+                if bytes.Length = 0 then closeKind <- Some Closed
                 into.Write(bytes, 0, bytes.Length)
             with :? SocketException as e when e.SocketErrorCode = SocketError.ConnectionReset ->
-                ending <- Some Reset
+                closeKind <- Some Reset
 
-        return into.ToArray(), ending.Value
+        return into.ToArray(), closeKind.Value
     }
 
 /// Random bytes, the same for the same seed.

@@ -15,28 +15,28 @@ open Regatta.Protocol.V1Ext
 open Regatta.Testing
 
 /// Lets one waiting step go on at a time.
-type private Turns(draw: Random) =
+type private StepScheduler(random: Random) =
     let waiting = List<TaskCompletionSource>()
 
-    member _.Take() =
+    member _.WaitForTurn() =
         // Continuations run at once, on the thread that lets the step go on.
         let turn = TaskCompletionSource()
         waiting.Add turn
         turn.Task
 
-    member _.Next() =
-        let index = draw.Next waiting.Count
+    member _.RunNext() =
+        let index = random.Next waiting.Count
         let turn = waiting[index]
         waiting.RemoveAt index
         turn.SetResult()
 
     /// A process that is killed: a step that never ends.
-    member _.Kill() = waiting.RemoveAt(draw.Next waiting.Count)
+    member _.Kill() = waiting.RemoveAt(random.Next waiting.Count)
 
-    member _.Any = waiting.Count > 0
+    member _.HasWaiting = waiting.Count > 0
 
 /// Files in memory; every call waits for its turn.
-type private Storage(turns: Turns, time: TimeProvider) =
+type private FakeStorage(scheduler: StepScheduler, time: TimeProvider) =
     let files = SortedDictionary<string, byte array * DateTimeOffset>(StringComparer.Ordinal)
 
     member _.Files = files
@@ -44,7 +44,7 @@ type private Storage(turns: Turns, time: TimeProvider) =
     interface IBackupStorage with
         member _.ListAsync(folder, _) =
             task {
-                do! turns.Take()
+                do! scheduler.WaitForTurn()
 
                 return
                     ResizeArray
@@ -56,7 +56,7 @@ type private Storage(turns: Turns, time: TimeProvider) =
 
         member _.ReadAsync(name, _) =
             task {
-                do! turns.Take()
+                do! scheduler.WaitForTurn()
 
                 match files.TryGetValue name with
                 | true, (content, _) -> return new MemoryStream(content) :> Stream
@@ -67,33 +67,33 @@ type private Storage(turns: Turns, time: TimeProvider) =
             task {
                 use content = new MemoryStream()
                 do! write.Invoke content
-                do! turns.Take()
+                do! scheduler.WaitForTurn()
                 files[name] <- (content.ToArray(), time.GetUtcNow())
             }
 
         member _.DeleteAsync(name, _) =
             task {
-                do! turns.Take()
+                do! scheduler.WaitForTurn()
                 files.Remove name |> ignore
             }
 
         member _.Dispose() = ()
 
 /// A node with one table, whose files are numbers. Some are replaced from time to time, and may come back.
-type private Source(draw: Random) =
+type private FakeSource(random: Random) =
     let mutable numbers = [ 1; 2; 3 ]
 
-    member _.Change() = numbers <- [ for number in numbers -> if draw.Next 3 = 0 then draw.Next 12 else number ]
+    member _.Change() = numbers <- [ for number in numbers -> if random.Next 3 = 0 then random.Next 12 else number ]
 
-    interface ITableSource with
-        member _.Node = null
+    interface IBackupSource with
+        member _.NodeName = null
 
         member _.CopyCatalogueAsync _ =
             let catalogue = CatalogueCopy()
             catalogue.Tables.Add "table"
             Task.FromResult catalogue
 
-        member _.CopyAsync(_, _) =
+        member _.OpenSnapshotAsync(_, _) =
             let contents = [ for number in numbers -> BitConverter.GetBytes number ]
 
             let described =
@@ -105,21 +105,21 @@ type private Source(draw: Random) =
             for content in contents do
                 described.Files.Add(TableFile(Name = "file", Bytes = 4UL, Hash = ByteString.CopyFrom(XxHash128.Hash content)))
 
-            Task.FromResult<ICopiedTable | null>(
-                { new ICopiedTable with
+            Task.FromResult<IBackupSnapshot | null>(
+                { new IBackupSnapshot with
                     member _.Files = described
                     member _.ReadAsync(part, _) = Task.FromResult(ReadOnlyMemory<byte> contents[int part.File])
                     member _.DisposeAsync() = ValueTask.CompletedTask }
             )
 
 /// Backups that were made, and are still there, have all their files.
-let private check (storage: Storage) (backups: BackupSet) (made: HashSet<string>) (turns: Turns) =
+let private checkBackups (storage: FakeStorage) (backups: BackupRepository) (createdBackups: HashSet<string>) (scheduler: StepScheduler) =
     let listing = backups.ListAsync(CancellationToken.None)
 
-    while turns.Any do
-        turns.Next()
+    while scheduler.HasWaiting do
+        scheduler.RunNext()
 
-    for backup in listing.Result.All |> Seq.filter (fun backup -> made.Contains backup.Id) do
+    for backup in listing.Result.Readable |> Seq.filter (fun backup -> createdBackups.Contains backup.Id) do
         for table in backup.Manifest.Tables do
             for file in table.Files do
                 let content =
@@ -129,15 +129,15 @@ let private check (storage: Storage) (backups: BackupSet) (made: HashSet<string>
 
                 Expect.equal content file.Hash $"backup {backup.Id} needs {file.Stored}"
 
-let private play seed =
-    let draw = Random seed
-    let turns = Turns draw
+let private runScenario seed =
+    let random = Random seed
+    let scheduler = StepScheduler random
     let time = FakeTimeProvider(DateTimeOffset(2026, 1, 1, 0, 0, 0, TimeSpan.Zero))
-    use storage = new Storage(turns, time)
-    let backups = BackupSet(storage, time)
-    let source = Source draw
+    use storage = new FakeStorage(scheduler, time)
+    let backups = BackupRepository(storage, time)
+    let source = FakeSource random
     let running = List<Task>()
-    let made = HashSet()
+    let createdBackups = HashSet()
 
     let create () =
         // No two backups begin in the same millisecond.
@@ -145,24 +145,24 @@ let private play seed =
 
         task {
             let! created = backups.CreateAsync(source, [||], Progress<BackupProgress>(), CancellationToken.None)
-            made.Add created.Backup.Id |> ignore
+            createdBackups.Add created.Backup.Id |> ignore
         }
 
     for _ in 1..60 do
-        match draw.Next 10 with
+        match random.Next 10 with
         | 0
         | 1 -> running.Add(create ())
-        | 2 -> running.Add(backups.DeleteAsync(1 + draw.Next 2, false, CancellationToken.None))
+        | 2 -> running.Add(backups.PruneAsync(1 + random.Next 2, false, CancellationToken.None))
         | 3 -> source.Change()
-        | 4 when turns.Any && draw.Next 3 = 0 -> turns.Kill()
+        | 4 when scheduler.HasWaiting && random.Next 3 = 0 -> scheduler.Kill()
         // Backups that take longer than they may are refused.
-        | 5 -> time.Advance(TimeSpan.FromHours(float (draw.Next 8)))
+        | 5 -> time.Advance(TimeSpan.FromHours(float (random.Next 8)))
         | _ ->
-            for _ in 1 .. draw.Next 12 do
-                if turns.Any then turns.Next()
+            for _ in 1 .. random.Next 12 do
+                if scheduler.HasWaiting then scheduler.RunNext()
 
-    while turns.Any do
-        turns.Next()
+    while scheduler.HasWaiting do
+        scheduler.RunNext()
 
     for ended in running do
         match ended.Exception with
@@ -173,16 +173,16 @@ let private play seed =
             | other -> failtest $"seed {seed}: {other}"
 
     try
-        check storage backups made turns
+        checkBackups storage backups createdBackups scheduler
     with error ->
         failtest $"seed {seed}: {error.Message}"
 
-    made.Count
+    createdBackups.Count
 
 let private together =
     testCase "backups that are made and deleted at the same time have all their files" (fun () ->
         let runs = Scale.pick 1_000 100_000
-        let made = [ for run in 1..runs -> play (Seed.current + run) ] |> List.sum
-        Expect.isGreaterThan made runs "backups that were made")
+        let backupCounts = [ for run in 1..runs -> runScenario (Seed.current + run) ] |> List.sum
+        Expect.isGreaterThan backupCounts runs "backups that were made")
 
 let all = testList "places of backups" [ together ]

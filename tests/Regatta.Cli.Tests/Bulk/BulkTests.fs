@@ -13,7 +13,7 @@ open Regatta.Cli.Running
 open Regatta.Testing
 open FakeSite
 
-let private inDirectory (body: string -> Task<unit>) =
+let private withTempDirectory (body: string -> Task<unit>) =
     task {
         let directory = Directory.CreateTempSubdirectory "regatta-cli-"
 
@@ -31,14 +31,14 @@ let private roundTrip =
     testCaseTask "dump, load and dump again give the same pairs and the same file, for any bytes" (fun () ->
         task {
             do!
-                inDirectory (fun directory ->
+                withTempDirectory (fun directory ->
                     task {
                         let random =
                             Gen.sampleWithSeed
                                 (FsCheck.Rnd(uint64 Seed.current))
                                 20
                                 (Scale.pick 300 3000)
-                                (Gen.zip Bytes.nasty Bytes.nasty)
+                                (Gen.zip Bytes.trickyBytes Bytes.trickyBytes)
 
                         use! first = start ()
                         use! second = start ()
@@ -79,7 +79,7 @@ let private dump =
         [ testCaseTask "that fails half-way leaves the old file unchanged and no temporary file" (fun () ->
               task {
                   do!
-                      inDirectory (fun directory ->
+                      withTempDirectory (fun directory ->
                           task {
                               use! site = start ()
 
@@ -110,7 +110,7 @@ let private dump =
           testCaseTask "replaces the target of a symbolic link, and writes to a device directly" (fun () ->
               task {
                   do!
-                      inDirectory (fun directory ->
+                      withTempDirectory (fun directory ->
                           task {
                               use! site = start ()
                               site.State.Put(ByteString.CopyFromUtf8 "a", ByteString.CopyFromUtf8 "1") |> ignore
@@ -153,7 +153,7 @@ let private load =
         [ testCaseTask "stops at the first record that is refused, names file and line, and says what is written" (fun () ->
               task {
                   do!
-                      inDirectory (fun directory ->
+                      withTempDirectory (fun directory ->
                           task {
                               use! site = start ()
 
@@ -260,7 +260,7 @@ let private load =
                   site.State.Fault <- interruptAt 20 interrupt
 
                   let setup =
-                      { Run.plain with
+                      { Run.defaultSetup with
                           Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]
                           Input = Bytes.ofText (String.concat "\n" [ for i in 1..5000 -> record $"k{i}" "v" ])
                           Interrupted = interrupt.Token }
@@ -290,17 +290,23 @@ let private load =
                                       if part.Contains "records" then drawn.TrySetResult() |> ignore }
 
                           let variables = ("REGATTA_ENDPOINTS", site.Endpoint) :: environment
-                          let setup = { Run.plain with Environment = variables; Input = Bytes.ofText text; Terminal = terminal }
+
+                          let setup =
+                              { Run.defaultSetup with
+                                  Environment = variables
+                                  Input = Bytes.ofText text
+                                  Terminal = terminal }
+
                           let context = Run.context setup output screen
                           let! code = Regatta.Cli.CommandLine.RunAsync([| "import"; "-" |], context, CancellationToken.None)
                           return { Run.Code = code; Run.Bytes = output.ToArray(); Run.Errors = string screen }
                       }
 
                   let coloured = System.Text.RegularExpressions.Regex @"\x1b\[[0-9;]*m"
-                  let! shown = load [] true
-                  Expect.equal (shown.Code, shown.Output) (ExitCode.Ok, "written 200\nfailed 0\n") "output"
-                  Expect.stringContains shown.Errors "records" "a bar"
-                  Expect.isTrue (coloured.IsMatch shown.Errors) "in colour"
+                  let! printed = load [] true
+                  Expect.equal (printed.Code, printed.Output) (ExitCode.Ok, "written 200\nfailed 0\n") "output"
+                  Expect.stringContains printed.Errors "records" "a bar"
+                  Expect.isTrue (coloured.IsMatch printed.Errors) "in colour"
                   let! plain = load [ "NO_COLOR", "1" ] true
                   Expect.stringContains plain.Errors "records" "a bar"
                   Expect.isFalse (coloured.IsMatch plain.Errors) "without colour"

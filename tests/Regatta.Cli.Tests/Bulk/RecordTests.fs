@@ -14,13 +14,13 @@ open Regatta.Protocol.Mvcc
 open Regatta.Testing
 
 let private parse (line: byte array) =
-    let record = RecordLine()
+    let record = ImportLineParser()
 
-    match record.TryParse(ReadOnlySpan line) with
+    match record.ParseOrGetError(ReadOnlySpan line) with
     | null -> Ok(record.Key.ToArray(), record.Value.ToArray())
     | error -> Error error
 
-let private dumped withRevisions (key: byte array, value: byte array) =
+let private dumpRecord withRevisions (key: byte array, value: byte array) =
     let buffer = ArrayBufferWriter<byte>()
 
     let pair =
@@ -29,7 +29,7 @@ let private dumped withRevisions (key: byte array, value: byte array) =
     KeyValueJson.Write(buffer, pair, true, withRevisions)
     buffer.WrittenSpan.ToArray()
 
-let private pairs = Gen.zip Bytes.nasty Bytes.nasty
+let private pairs = Gen.zip Bytes.trickyBytes Bytes.trickyBytes
 
 let private shrinkPair (key, value) =
     Seq.append (Bytes.shrink key |> Seq.map (fun smaller -> smaller, value)) (Bytes.shrink value |> Seq.map (fun smaller -> key, smaller))
@@ -44,7 +44,7 @@ let private lines =
         "A record"
         [ Property.test "that dump writes is read by load as the same bytes, on one line" 2000 pairs shrinkPair (fun pair ->
               for withRevisions in [ false; true ] do
-                  let line = dumped withRevisions pair
+                  let line = dumpRecord withRevisions pair
                   Expect.isFalse (Array.contains 10uy line) "a line feed within the line"
                   Expect.equal (parse line) (Ok pair) "reading back")
 
@@ -82,28 +82,28 @@ let private lines =
               | Ok _ -> failtest "a key that is not UTF-8 was taken") ]
 
 /// Hands out at most a few bytes at a time, so that lines end in the middle of a read.
-type private Dripping(bytes: byte array, piece: int) =
+type private ShortReadStream(bytes: byte array, piece: int) =
     inherit MemoryStream(bytes)
 
     override this.ReadAsync(buffer: Memory<byte>, token: CancellationToken) =
         base.ReadAsync(buffer.Slice(0, min piece buffer.Length), token)
 
-let private readAll (reader: RecordReader) =
+let private readAll (reader: ImportRecordReader) =
     task {
-        let found = List<int64 * string * string>()
+        let parsedRecords = List<int64 * string * string>()
         let records = reader.ReadAsync(CancellationToken.None).GetAsyncEnumerator()
         let mutable go = true
 
         while go do
-            let! more = records.MoveNextAsync()
-            go <- more
+            let! hasNext = records.MoveNextAsync()
+            go <- hasNext
 
-            if more then
+            if hasNext then
                 let record = records.Current
-                found.Add(record.Position, record.Key.ToStringUtf8(), record.Value.ToStringUtf8())
+                parsedRecords.Add(record.Position, record.Key.ToStringUtf8(), record.Value.ToStringUtf8())
 
         do! records.DisposeAsync()
-        return List.ofSeq found
+        return List.ofSeq parsedRecords
     }
 
 let private record key = $"{{\"key\":\"{key}\",\"value\":\"v\"}}"
@@ -116,57 +116,69 @@ let private files =
                   let text = String.concat "\n" [ "\uFEFF" + record "a"; ""; record "b" + "\r"; "  "; record "c" ]
 
                   for piece in [ 1; 7; 1000 ] do
-                      let reader = RecordReader(new Dripping(Bytes.ofText text, piece), 1L, false)
-                      let! found = readAll reader
-                      Expect.equal found [ 1L, "a", "v"; 3L, "b", "v"; 5L, "c", "v" ] $"in pieces of {piece}"
+                      let reader = ImportRecordReader(new ShortReadStream(Bytes.ofText text, piece), 1L, false)
+                      let! parsedRecords = readAll reader
+                      Expect.equal parsedRecords [ 1L, "a", "v"; 3L, "b", "v"; 5L, "c", "v" ] $"in pieces of {piece}"
                       Expect.equal reader.BytesRead (int64 (Bytes.ofText text).Length) "all bytes count as read"
               })
 
           testCaseTask "ends at the first line that is not a record, and reports it" (fun () ->
               task {
-                  let reader = RecordReader(new MemoryStream(Bytes.ofText (String.concat "\n" [ record "a"; "x"; record "b" ])), 1L, false)
-                  let! found = readAll reader
-                  Expect.equal found [ 1L, "a", "v" ] "what comes before"
+                  let reader =
+                      ImportRecordReader(new MemoryStream(Bytes.ofText (String.concat "\n" [ record "a"; "x"; record "b" ])), 1L, false)
+
+                  let! parsedRecords = readAll reader
+                  Expect.equal parsedRecords [ 1L, "a", "v" ] "what comes before"
                   Expect.equal [ for error in reader.Errors -> error.Line ] [ 2L ] "the line"
               })
 
           testCaseTask "skips such lines if requested, and counts them" (fun () ->
               task {
                   let reader =
-                      RecordReader(new MemoryStream(Bytes.ofText (String.concat "\n" [ "x"; record "a"; "y"; record "b" ])), 1L, true)
+                      ImportRecordReader(
+                          new MemoryStream(Bytes.ofText (String.concat "\n" [ "x"; record "a"; "y"; record "b" ])),
+                          1L,
+                          true
+                      )
 
-                  let! found = readAll reader
-                  Expect.equal found [ 2L, "a", "v"; 4L, "b", "v" ] "the others"
-                  Expect.equal reader.Malformed 2L "counted"
+                  let! parsedRecords = readAll reader
+                  Expect.equal parsedRecords [ 2L, "a", "v"; 4L, "b", "v" ] "the others"
+                  Expect.equal reader.MalformedCount 2L "counted"
               })
 
           testCaseTask "can be read from a given line on" (fun () ->
               task {
                   let reader =
-                      RecordReader(new MemoryStream(Bytes.ofText (String.concat "\n" [ "not read"; record "a"; record "b" ])), 2L, false)
+                      ImportRecordReader(
+                          new MemoryStream(Bytes.ofText (String.concat "\n" [ "not read"; record "a"; record "b" ])),
+                          2L,
+                          false
+                      )
 
-                  let! found = readAll reader
-                  Expect.equal found [ 2L, "a", "v"; 3L, "b", "v" ] "from line 2 on"
+                  let! parsedRecords = readAll reader
+                  Expect.equal parsedRecords [ 2L, "a", "v"; 3L, "b", "v" ] "from line 2 on"
               }) ]
 
 let private sort directory maxBytes (lines: byte array seq) =
     let input = new MemoryStream(lines |> Seq.collect (fun line -> [ line; [| 10uy |] ]) |> Array.concat)
-    SortedRecords.ReadAsync(RecordReader(input, 1L, false), "feed", directory, maxBytes, CancellationToken.None)
+    SortedImportRecords.ReadAndSortAsync(ImportRecordReader(input, 1L, false), "feed", directory, maxBytes, CancellationToken.None)
 
 let private expectSorted maxBytes (pairs: (byte array * byte array) list) =
     task {
         let directory = Directory.CreateTempSubdirectory "regatta-sort-"
 
         try
-            use! sorted = sort directory.FullName maxBytes (pairs |> List.map (dumped false))
+            use! sorted = sort directory.FullName maxBytes (pairs |> List.map (dumpRecord false))
             let hex (bytes: byte array) = Convert.ToHexString bytes
             let expected = pairs |> List.mapi (fun index (key, value) -> hex key, (hex value, int64 index + 1L)) |> Map |> Map.toList
 
             for pass in 1..2 do
-                let found = [ for record in sorted.Read() -> hex (record.Key.ToArray()), (hex (record.Value.ToArray()), record.Line) ]
-                Expect.isTrue (found = expected) $"pass {pass} with {maxBytes} bytes, seed {Seed.current}"
+                let parsedRecords =
+                    [ for record in sorted.Read() -> hex (record.Key.ToArray()), (hex (record.Value.ToArray()), record.InputLine) ]
 
-            Expect.isGreaterThanOrEqual sorted.MaxCount (int64 expected.Length) "the bound on the keys"
+                Expect.isTrue (parsedRecords = expected) $"pass {pass} with {maxBytes} bytes, seed {Seed.current}"
+
+            Expect.isGreaterThanOrEqual sorted.KeyCountUpperBound (int64 expected.Length) "the bound on the keys"
             if not (OperatingSystem.IsWindows()) then Expect.isEmpty (directory.GetFiles()) "files that a kill would leave"
         finally
             directory.Delete true

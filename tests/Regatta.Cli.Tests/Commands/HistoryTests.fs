@@ -26,21 +26,21 @@ let private reverting =
                       [ "kv"; "put"; "a"; "2" ]
                       [ "kv"; "del"; "b" ]
                       [ "kv"; "put"; "c"; "3" ] ] do
-                    let! _ = ok (run arguments)
+                    let! _ = outputOf (run arguments)
                     ()
 
-                let! shown = rows (run [ "table"; "revert"; "default"; "--to"; "2"; "--dry-run"; "-o"; "simple" ])
-                Expect.equal shown [ [ "a"; "2"; "1" ]; [ "b"; "-"; "1" ]; [ "c"; "3"; "-" ] ] "key, now and then"
-                let! reverted = ok (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
+                let! output = rows (run [ "table"; "revert"; "default"; "--to"; "2"; "--dry-run"; "-o"; "simple" ])
+                Expect.equal output [ [ "a"; "2"; "1" ]; [ "b"; "-"; "1" ]; [ "c"; "3"; "-" ] ] "key, now and then"
+                let! reverted = outputOf (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
                 Expect.equal reverted "revision 6\nchanged 3\nskipped 0\nas_of_revision 2\n" "one revision"
                 let! content = rows (run [ "kv"; "get"; "--all"; "-o"; "simple" ])
                 Expect.equal content [ [ "a"; "1" ]; [ "b"; "1" ] ] "the content of revision 2"
-                let! again = ok (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
+                let! again = outputOf (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
                 Expect.equal again "revision 6\nchanged 0\nskipped 0\nas_of_revision 2\n" "nothing to do"
 
-                let! _ = ok (run [ "table"; "create"; "other" ])
-                let! _ = ok (run [ "kv"; "put"; "d"; "4"; "-t"; "other" ])
-                let! like = ok (run [ "table"; "revert"; "default"; "--like"; "other"; "--yes" ])
+                let! _ = outputOf (run [ "table"; "create"; "other" ])
+                let! _ = outputOf (run [ "kv"; "put"; "d"; "4"; "-t"; "other" ])
+                let! like = outputOf (run [ "table"; "revert"; "default"; "--like"; "other"; "--yes" ])
                 Expect.equal like "revision 7\nchanged 3\nskipped 0\nas_of_revision -\n" "two deleted, one written"
                 let! copied = rows (run [ "kv"; "get"; "--all"; "-o"; "simple" ])
                 Expect.equal copied [ [ "d"; "4" ] ] "the content of the other table"
@@ -62,22 +62,22 @@ let private history =
     testCaseTask "the history of a key says who changed it and when" (fun () ->
         withNode (fun regatta ->
             task {
-                let! _ = ok (regatta [] [ "kv"; "put"; "a"; "1" ])
-                let! token = ok (regatta [] [ "access"; "token"; "create"; "alice" ])
+                let! _ = outputOf (regatta [] [ "kv"; "put"; "a"; "1" ])
+                let! token = outputOf (regatta [] [ "access"; "token"; "create"; "alice" ])
                 let alice = regatta [ "REGATTA_TOKEN", token.Trim() ]
-                let! _ = ok (alice [ "access"; "grant"; "alice"; "*"; "admin" ])
-                let! _ = ok (alice [ "kv"; "put"; "a"; "2" ])
-                let! _ = ok (alice [ "kv"; "put"; "aa"; "no" ])
-                let! _ = ok (alice [ "kv"; "del"; "--prefix"; "a"; "--yes" ])
-                let! shown = rows (alice [ "kv"; "history"; "a"; "-o"; "simple" ])
+                let! _ = outputOf (alice [ "access"; "grant"; "alice"; "*"; "admin" ])
+                let! _ = outputOf (alice [ "kv"; "put"; "a"; "2" ])
+                let! _ = outputOf (alice [ "kv"; "put"; "aa"; "no" ])
+                let! _ = outputOf (alice [ "kv"; "del"; "--prefix"; "a"; "--yes" ])
+                let! output = rows (alice [ "kv"; "history"; "a"; "-o"; "simple" ])
                 let strip (row: string list) = [ row[0]; row[2]; row[3]; row[4] ]
 
                 Expect.equal
-                    (List.map strip shown)
+                    (List.map strip output)
                     [ [ "1"; "-"; "put"; "1" ]; [ "2"; "alice"; "put"; "2" ]; [ "4"; "alice"; "delete"; "-" ] ]
                     "revision, author, change and value"
 
-                for row in List.tail shown do
+                for row in List.tail output do
                     let written = DateTimeOffset.Parse(row[1], Globalization.CultureInfo.InvariantCulture)
                     Expect.isTrue (abs (DateTimeOffset.UtcNow - written).TotalMinutes < 10.0) $"time {row[1]}"
 
@@ -87,10 +87,10 @@ let private history =
 
 let private largeRevision =
     testCaseTask "a watch gets a large revision in several messages" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let! node = dev (Path.Combine(directory, "data"))
-                use client = connect patience [ node.Site.Endpoint ]
+                use client = connect timeout [ node.Site.Endpoint ]
                 let request = TxnRequest(Table = table)
 
                 for number in 1..30 do

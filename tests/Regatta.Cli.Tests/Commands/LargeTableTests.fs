@@ -20,7 +20,7 @@ open Regatta.Protocol.V1Ext
 open Regatta.Testing
 open Workspace
 
-let private never = CancellationToken.None
+let private noCancellation = CancellationToken.None
 let private text (value: string) = ByteString.CopyFromUtf8 value
 
 /// The node deletes at most 4,096 keys at once. Its table has a, k/0000 to k/4999, and z.
@@ -37,16 +37,16 @@ let private smallNode name (body: Shell -> RegattaClient -> unit) =
         let reloadable = Startup.ReloadableSettings LogLevel.None
 
         let node =
-            wait (RegattaNode.StartAsync(nonNull options, reloadable, NullLoggerFactory.Instance, TimeProvider.System, never))
+            wait (RegattaNode.StartAsync(nonNull options, reloadable, NullLoggerFactory.Instance, TimeProvider.System, noCancellation))
 
         try
             let shell = Shell(fleet.Path "home", $"127.0.0.1:{node.ApiAddress.Port}")
-            use client = ClientCalls.connect Launched.patience [ shell.Endpoint ]
+            use client = ClientCalls.connect Launched.timeout [ shell.Endpoint ]
 
             for keys in List.chunkBySize 250 ("a" :: "z" :: List.init 5000 (sprintf "k/%04d")) do
                 let txn = TxnRequest(Table = ClientCalls.table)
                 txn.Success.AddRange [ for key in keys -> RequestOp(RequestPut = RequestOp.Types.Put(Key = text key, Value = text "1")) ]
-                wait (client.Kv.TxnAsync(txn, never)) |> ignore
+                wait (client.Kv.TxnAsync(txn, noCancellation)) |> ignore
 
             body shell client
         finally
@@ -61,7 +61,7 @@ let private deleteLimit =
                 let range = RequestOp.Types.DeleteRange(Key = text first, RangeEnd = text after, Count = true)
                 txn.Success.Add(RequestOp(RequestDeleteRange = range))
 
-            (wait (client.Kv.TxnAsync(txn, never))).Responses |> Seq.sumBy _.ResponseDeleteRange.Deleted
+            (wait (client.Kv.TxnAsync(txn, noCancellation))).Responses |> Seq.sumBy _.ResponseDeleteRange.Deleted
 
         Expect.throwsT<RegattaException> (fun () -> delete [ "k/2000", "k/4097"; "k/", "k/2000" ] |> ignore) "one key too many"
         Expect.equal (delete [ "k/1000", "k/4096"; "k/", "k/3000"; "k/1", "k/2" ]) 4096L "deleted keys")
@@ -85,7 +85,7 @@ let private deleteAfterReplace =
 let private staging =
     smallNode "release init refuses a table with too many keys" (fun shell _ ->
         shell.Write [ "plan.yaml", "rings: [{ name: canary, sites: [lab] }, { name: world }]" ]
-        shell.Fails(ExitCode.Failed, "release init default --plan ~/plan.yaml", "too large for staged releases")
+        shell.ExpectFailure(ExitCode.Failed, "release init default --plan ~/plan.yaml", "too large for staged releases")
         List.iter shell.Do [ "kv del a"; "release init default --plan ~/plan.yaml" ])
 
 let private batches =
@@ -109,10 +109,10 @@ let private tooManyFiles =
 
         let shell = Shell(fleet.Path "home", site.Endpoint)
         shell.Write [ "in.yaml", "a: 1" ]
-        shell.Fails(ExitCode.Failed, "diff ~/in.yaml", "ignoring 250001 keys not in")
+        shell.ExpectFailure(ExitCode.Failed, "diff ~/in.yaml", "ignoring 250001 keys not in")
 
         for line in [ "apply ~/in.yaml --yes"; "export --dir ~/out"; "sync ~/synced" ] do
-            shell.Fails(ExitCode.Failed, line, "has more than 250000 keys")
+            shell.ExpectFailure(ExitCode.Failed, line, "has more than 250000 keys")
 
         do! site.Stop()
     }
@@ -125,7 +125,7 @@ let private timeouts =
 
         for variable, option, code in [ "", [], 0; "", [ "--timeout"; "5s" ], ExitCode.Unreachable; "1h", [], ExitCode.Unreachable ] do
             let setup =
-                { Run.plain with
+                { Run.defaultSetup with
                     Clock = clock
                     Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TIMEOUT", variable ] }
 
@@ -156,7 +156,11 @@ let private purge =
                     member _.GetTimestamp() = clock.GetTimestamp()
                     member _.TimestampFrequency = clock.TimestampFrequency }
 
-            let setup = { Run.plain with Clock = jumping; Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] }
+            let setup =
+                { Run.defaultSetup with
+                    Clock = jumping
+                    Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] }
+
             let! (result: Run.Result) = Run.withSetup setup ([ "table"; "purge"; "default"; "--yes" ] @ option)
             Expect.equal result.Code code $"{isInProgress} {option}: {result.Errors}"
 

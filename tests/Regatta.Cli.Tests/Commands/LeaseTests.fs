@@ -19,28 +19,28 @@ let private leases =
                 Expect.equal granted.Tail [ [ "ttl_seconds 60" ]; [ "left_seconds 60" ]; [ "keys " ] ] "a new lease"
 
                 for key in [ "a"; "b" ] do
-                    let! _ = ok (run [ "kv"; "put"; key; "1"; "--lease"; id ])
+                    let! _ = outputOf (run [ "kv"; "put"; key; "1"; "--lease"; id ])
                     ()
 
                 let! renewed = rows (run [ "lease"; "renew"; id; "-o"; "jsonl" ])
                 Expect.equal renewed [ [ $$"""{"lease":"{{id}}","ttl_seconds":60,"left_seconds":60,"keys":[]}""" ] ] "its full time again"
-                let! shown = rows (run [ "lease"; "list"; id ])
-                Expect.equal (List.last shown) [ "keys a,b" ] "its keys"
-                let! listed = rows (run [ "lease"; "list" ])
-                Expect.equal listed [ [ id ] ] "the only lease"
-                let! _ = ok (run [ "lease"; "revoke"; id ])
-                let! left = run [ "kv"; "get"; "a" ]
-                Expect.equal left.Code ExitCode.NotFound "the key is gone"
+                let! output = rows (run [ "lease"; "list"; id ])
+                Expect.equal (List.last output) [ "keys a,b" ] "its keys"
+                let! listing = rows (run [ "lease"; "list" ])
+                Expect.equal listing [ [ id ] ] "the only lease"
+                let! _ = outputOf (run [ "lease"; "revoke"; id ])
+                let! afterRevoke = run [ "kv"; "get"; "a" ]
+                Expect.equal afterRevoke.Code ExitCode.NotFound "the key is gone"
 
-                let! previous = ok (run [ "kv"; "put"; "c"; "1"; "--ttl"; "2s" ])
+                let! previous = outputOf (run [ "kv"; "put"; "c"; "1"; "--ttl"; "2s" ])
                 Expect.equal previous "revision 5\n" "two keys were written, and then deleted as one revision; etcd's tables begin at 1"
-                let! found = run [ "kv"; "get"; "c" ]
-                let mutable code = found.Code
+                let! getResult = run [ "kv"; "get"; "c" ]
+                let mutable code = getResult.Code
                 Expect.equal code ExitCode.Ok "it lasts for a while"
 
                 while code = ExitCode.Ok do
-                    let! found = run [ "kv"; "get"; "c" ]
-                    code <- found.Code
+                    let! getResult = run [ "kv"; "get"; "c" ]
+                    code <- getResult.Code
 
                 Expect.equal code ExitCode.NotFound "it has ended"
 
@@ -90,8 +90,8 @@ let private locks =
                 while not (File.Exists file && FileInfo(file).Length > 0L) do
                     do! Task.Delay(10, CancellationToken.None)
 
-                let! key = ok (regatta [] [ "kv"; "get"; "--prefix"; "jobs/"; "--keys-only"; "-o"; "simple" ])
-                let! _ = ok (regatta [] [ "lease"; "revoke"; key.Trim().Split('/')[1] ])
+                let! key = outputOf (regatta [] [ "kv"; "get"; "--prefix"; "jobs/"; "--keys-only"; "-o"; "simple" ])
+                let! _ = outputOf (regatta [] [ "lease"; "revoke"; key.Trim().Split('/')[1] ])
                 let! lost = running
                 Expect.equal lost.Code ExitCode.Failed "the command was ended"
                 Expect.stringContains lost.Errors "the lock jobs was lost" "it says so"

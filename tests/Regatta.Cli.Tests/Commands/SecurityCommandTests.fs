@@ -11,9 +11,9 @@ open Launched
 
 let private certificates =
     testCaseTask "certs create makes certificates that nodes and clients can use, and replaces none" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
-                let create more = Run.regatta ([ "certs"; "create"; "--dir"; directory ] @ more)
+                let create extraArgs = Run.regatta ([ "certs"; "create"; "--dir"; directory ] @ extraArgs)
                 let path name = Path.Combine(directory, name)
 
                 let files names =
@@ -46,7 +46,7 @@ let private certificates =
                 Expect.equal (File.ReadAllText(path "alice.crt"), File.Exists(path "carol.crt")) (before, false) "what is there"
             }))
 
-let private refused =
+let private refusedCases =
     [ [], "no certificates were requested"
       [ "--nodes"; "10.0.0.1:8445" ], "\"10.0.0.1:8445\" is not a valid host name or address"
       [ "--clients"; "a/b" ], "\"a/b\" is not a valid file name for a certificate"
@@ -55,9 +55,9 @@ let private refused =
 
 let private mistakes =
     testCaseTask "certs create names a mistake, and creates nothing" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
-                for arguments, reason in refused do
+                for arguments, reason in refusedCases do
                     let! result = Run.regatta ([ "certs"; "create"; "--dir"; directory ] @ arguments)
                     Expect.stringContains result.Errors reason $"%A{arguments}"
                     Expect.equal result.Code ExitCode.Usage $"%A{arguments}"
@@ -67,34 +67,34 @@ let private mistakes =
 
 let private contexts =
     testCaseTask "context saves how to reach a site; options and variables go first" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let! site = FakeSite.start ()
                 site.State.Put(Google.Protobuf.ByteString.CopyFromUtf8 "a", Google.Protobuf.ByteString.CopyFromUtf8 "1") |> ignore
 
-                let regatta more arguments =
-                    Run.withSetup { Run.plain with Environment = ("XDG_CONFIG_HOME", directory) :: more } arguments
+                let regatta extraVariables arguments =
+                    Run.withSetup { Run.defaultSetup with Environment = ("XDG_CONFIG_HOME", directory) :: extraVariables } arguments
 
                 let! saved = regatta [] [ "context"; "set"; "here"; "--endpoints"; site.Endpoint ]
                 Expect.equal (saved.Code, saved.Output) (ExitCode.Ok, "") "nothing to say"
                 let! _ = regatta [] [ "context"; "set"; "nowhere"; "--endpoints"; "127.0.0.1:1"; "--table"; "t" ]
-                let! listed = regatta [] [ "context"; "list"; "--output"; "json" ]
-                Expect.stringContains listed.Output "nowhere" "both"
-                let get more arguments = regatta more ([ "kv"; "get"; "a" ] @ arguments)
+                let! listing = regatta [] [ "context"; "list"; "--output"; "json" ]
+                Expect.stringContains listing.Output "nowhere" "both"
+                let get extraVariables arguments = regatta extraVariables ([ "kv"; "get"; "a" ] @ arguments)
                 let! other = get [] [ "--timeout"; "1s" ]
                 Expect.notEqual other.Code ExitCode.Ok "the last one that was set is in use"
 
-                for how, environment, arguments in
+                for description, environment, arguments in
                     [ "an option", [], [ "--context"; "here" ]
                       "an option before a variable", [ "REGATTA_ENDPOINTS", "127.0.0.1:1" ], [ "--context"; "here" ]
                       "a variable", [ "REGATTA_CONTEXT", "here" ], []
                       "the endpoints themselves", [ "REGATTA_ENDPOINTS", site.Endpoint ], [ "--table"; "default" ] ] do
-                    let! found = get environment arguments
-                    Expect.equal (found.Code, found.Output) (ExitCode.Ok, "1\n") how
+                    let! actual = get environment arguments
+                    Expect.equal (actual.Code, actual.Output) (ExitCode.Ok, "1\n") description
 
                 let! _ = regatta [] [ "context"; "set"; "here" ]
-                let! found = get [] []
-                Expect.equal found.Output "1\n" "after context set"
+                let! actual = get [] []
+                Expect.equal actual.Output "1\n" "after context set"
                 let! _ = regatta [] [ "context"; "delete"; "here" ]
                 let! unknown = get [] [ "--context"; "here" ]
                 Expect.equal unknown.Code ExitCode.Usage "it is gone"

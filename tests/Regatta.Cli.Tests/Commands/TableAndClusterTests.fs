@@ -9,16 +9,16 @@ open FakeSite
 open CommandOutput
 
 /// The user's input at a terminal.
-let private answer (site: Site) (text: string) arguments =
+let private runWithAnswer (site: Site) (text: string) arguments =
     Run.withSetup
-        { Run.plain with
+        { Run.defaultSetup with
             Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]
             InputIsTerminal = true
             Input = Bytes.ofText text }
         ("table" :: arguments)
 
 /// The calls that arrived, without the reads for a plan.
-let private changes (site: Site) = site.State.Calls |> Seq.filter (fun call -> call <> "Range" && call <> "Following")
+let private changeCalls (site: Site) = site.State.Calls |> Seq.filter (fun call -> call <> "Range" && call <> "Following")
 
 let private tables =
     testList
@@ -28,7 +28,7 @@ let private tables =
                   use! site = start ()
 
                   let setup =
-                      { Run.plain with
+                      { Run.defaultSetup with
                           Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TOKEN", "t0k3n" ] }
 
                   let! created = Run.withSetup setup [ "table"; "create"; "policies" ]
@@ -49,36 +49,36 @@ let private tables =
               task {
                   use! site = start ()
 
-                  let answer text arguments = answer site text ([ "delete"; "default" ] @ arguments)
+                  let runWithAnswer text arguments = runWithAnswer site text ([ "delete"; "default" ] @ arguments)
 
                   for text in [ "y\n"; "\n"; "" ] do
-                      let! refused = answer text []
+                      let! refused = runWithAnswer text []
                       Expect.equal refused.Code ExitCode.Failed text
                       Expect.stringContains refused.Errors "Type default to confirm" "the question"
                       Expect.stringContains refused.Errors "nothing was changed" "the outcome"
 
-                  Expect.isEmpty (changes site) "nothing sent"
-                  let! confirmed = answer "default\n" []
+                  Expect.isEmpty (changeCalls site) "nothing sent"
+                  let! confirmed = runWithAnswer "default\n" []
                   Expect.equal confirmed.Code ExitCode.Ok confirmed.Errors
-                  let! sure = answer "" [ "--yes" ]
-                  expectOutput "deleted default\n" sure
+                  let! withYes = runWithAnswer "" [ "--yes" ]
+                  expectOutput "deleted default\n" withYes
               })
 
           testCaseTask "ask for confirmation before a table is replaced with the leader site's" (fun () ->
               task {
                   use! site = start ()
-                  let! refused = answer site "y\n" [ "adopt"; "default" ]
+                  let! refused = runWithAnswer site "y\n" [ "adopt"; "default" ]
                   Expect.equal refused.Code ExitCode.Failed "not its name"
                   Expect.stringContains refused.Errors "replace table default of this site" "the plan"
                   Expect.stringContains refused.Errors "nothing was changed" "the outcome"
-                  Expect.isEmpty (changes site) "nothing sent"
-                  let! confirmed = answer site "default\n" [ "adopt"; "default" ]
+                  Expect.isEmpty (changeCalls site) "nothing sent"
+                  let! confirmed = runWithAnswer site "default\n" [ "adopt"; "default" ]
                   Expect.equal confirmed.Code ExitCode.Ok confirmed.Errors
                   Expect.equal confirmed.Output (lines [ "adopted default"; "given_up_revision 7" ]) "what was done"
-                  let! sure = answer site "" [ "adopt"; "default"; "--yes"; "-o"; "json" ]
-                  expectOutput "{\"adopted\":\"default\",\"given_up_revision\":7}\n" sure
-                  Expect.sequenceEqual (changes site) [ "Adopt"; "Adopt" ] "what arrived"
-                  let! unknown = answer site "" [ "adopt"; "nope"; "--yes" ]
+                  let! withYes = runWithAnswer site "" [ "adopt"; "default"; "--yes"; "-o"; "json" ]
+                  expectOutput "{\"adopted\":\"default\",\"given_up_revision\":7}\n" withYes
+                  Expect.sequenceEqual (changeCalls site) [ "Adopt"; "Adopt" ] "what arrived"
+                  let! unknown = runWithAnswer site "" [ "adopt"; "nope"; "--yes" ]
                   Expect.equal unknown.Code ExitCode.Failed "no such table"
               })
 

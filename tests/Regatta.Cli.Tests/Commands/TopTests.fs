@@ -11,15 +11,15 @@ let all =
                   task {
                       // One of 32 calls is counted, on each thread.
                       for number in 1..400 do
-                          let! _ = ok (regatta [] [ "kv"; "put"; "busy"; string number ])
+                          let! _ = outputOf (regatta [] [ "kv"; "put"; "busy"; string number ])
                           ()
 
-                      let! shown = rows (regatta [] [ "top"; "--once"; "-o"; "simple" ])
+                      let! output = rows (regatta [] [ "top"; "--once"; "-o"; "simple" ])
 
                       Expect.equal
-                          [ for row in shown -> List.take 2 row ]
+                          [ for row in output -> List.take 2 row ]
                           [ [ "default"; "-" ]; [ "default"; "busy" ] ]
                           "the table, and its key"
 
-                      Expect.isGreaterThan (int (shown.[1].[3])) 0 "writes a second"
+                      Expect.isGreaterThan (int (output.[1].[3])) 0 "writes a second"
                   })) ]

@@ -14,10 +14,10 @@ open Regatta.Testing
 open Launched
 
 /// A fake clock that reports the due time of each new timer.
-type private WatchedClock() =
+type private TimerReportingClock() =
     inherit FakeTimeProvider()
     let timers = Channel.CreateUnbounded<TimeSpan>()
-    member _.NextTimer() = timers.Reader.ReadAsync().AsTask().WaitAsync patience
+    member _.NextTimer() = timers.Reader.ReadAsync().AsTask().WaitAsync timeout
 
     override _.CreateTimer(callback, state, due, period) =
         let timer = base.CreateTimer(callback, state, due, period)
@@ -27,15 +27,15 @@ type private WatchedClock() =
 let private relay =
     testCaseTask "a relay holds bytes for the delays of both sites in each direction, and a cut closes the connection" (fun () ->
         task {
-            let clock = WatchedClock()
-            use stop = new CancellationTokenSource(patience)
-            use near = new Uplink(Delay = TimeSpan.FromMilliseconds 100.)
-            use far = new Uplink(Delay = TimeSpan.FromMilliseconds 50.)
+            let clock = TimerReportingClock()
+            use stop = new CancellationTokenSource(timeout)
+            use firstUplink = new SimulatedSiteLink(InjectedLatency = TimeSpan.FromMilliseconds 100.)
+            use secondUplink = new SimulatedSiteLink(InjectedLatency = TimeSpan.FromMilliseconds 50.)
             use echo = new LoopbackListener()
             use entrance = new LoopbackListener()
-            let relay = SiteRelay(near, far, echo.Port, clock)
+            let relay = FaultInjectingProxy(firstUplink, secondUplink, echo.Port, clock)
             let echoing = echo.ServeAsync((fun stream token -> stream.CopyToAsync(stream, token)), stop.Token)
-            let relaying = entrance.ServeAsync((fun stream token -> relay.CarryAsync(stream, token)), stop.Token)
+            let relaying = entrance.ServeAsync((fun stream token -> relay.ForwardAsync(stream, token)), stop.Token)
             use client = new TcpClient("127.0.0.1", entrance.Port)
             let received = [| 0uy |]
             let read () = client.GetStream().ReadAsync(received, 0, 1, stop.Token)
@@ -48,7 +48,7 @@ let private relay =
 
             let! _ = read ()
             Expect.equal received [| 42uy |] "the echo"
-            do! far.CutAsync()
+            do! secondUplink.DisconnectAsync()
             let! count = read ()
             Expect.equal (count, stop.IsCancellationRequested) (0, false) "closed by the cut"
             do! stop.CancelAsync()
@@ -58,7 +58,7 @@ let private relay =
 /// A user's terminal, with REGATTA_DEV_DIR set to the directory.
 type private Terminal(directory: string) =
     let setup =
-        { Run.plain with
+        { Run.defaultSetup with
             Environment = [ "REGATTA_DEV_DIR", directory; "NO_COLOR", "1" ]
             Terminal = true }
 
@@ -67,19 +67,19 @@ type private Terminal(directory: string) =
     member _.Start(line: string) = launchWith setup (words $"{line} --base-port 0 --log-level ERROR")
 
     /// Runs a command, and expects its exit code and a pattern in what it prints.
-    member _.Ends (code: int) (line: string) (pattern: string) =
+    member _.ExpectExit (code: int) (line: string) (pattern: string) =
         task {
             let! result = run line
             Expect.equal result.Code code $"{line}: {result.Output}{result.Errors}"
             Expect.isMatch (result.Output + result.Errors) pattern line
         }
 
-    member this.Prints (line: string) (pattern: string) = this.Ends ExitCode.Ok line pattern
+    member this.ExpectOutput (line: string) (pattern: string) = this.ExpectExit ExitCode.Ok line pattern
 
     /// Waits until one follower site knows the address of another. A new site may be ready before it has announced it.
-    member _.Knows (site: string) (other: string) =
+    member _.WaitUntilKnown (site: string) (other: string) =
         task {
-            use limit = new CancellationTokenSource(patience)
+            use limit = new CancellationTokenSource(timeout)
             let mutable isKnown = false
 
             while not isKnown do
@@ -89,46 +89,57 @@ type private Terminal(directory: string) =
         }
 
     /// Waits until all sites are connected, then writes at this one.
-    member this.Writes (site: string) (value: string) =
+    member this.WriteAt (site: string) (value: string) =
         task {
-            do! this.Prints $"status --wait 60s --context dev-{site}" "^Healthy"
-            do! this.Prints $"kv put --context dev-{site} color {value}" "^revision"
+            do! this.ExpectOutput $"status --wait 60s --context dev-{site}" "^Healthy"
+            do! this.ExpectOutput $"kv put --context dev-{site} color {value}" "^revision"
         }
 
     /// The site still serves this value, and cannot reach the leader site.
-    member this.IsStuckAt (site: string) (value: string) =
+    member this.ExpectStuckAt (site: string) (value: string) =
         task {
-            do! this.Ends ExitCode.Unreachable $"kv get --context dev-{site} --consistency global color" ""
-            do! this.Prints $"kv get --context dev-{site} color" $"^{value}\n$"
+            do! this.ExpectExit ExitCode.Unreachable $"kv get --context dev-{site} --consistency global color" ""
+            do! this.ExpectOutput $"kv get --context dev-{site} color" $"^{value}\n$"
         }
 
 let private cutAndPromote (terminal: Terminal) =
     task {
-        do! terminal.Knows "us" "asia"
-        do! terminal.Knows "asia" "us"
-        do! terminal.Writes "asia" "blue"
-        do! terminal.Ends ExitCode.Failed "table revert default --to 0 --context dev-asia" @"^regatta: asia .*\(eu\)\n.*--context dev-eu\n$"
-        do! terminal.Prints "table revert default --to 0 --context dev-asia --dry-run" "with --context dev-eu\nplan: "
-        do! terminal.Prints "dev set asia cut" "asia +cut off"
-        do! terminal.Prints "kv put --context dev-us color green" "^revision 2"
-        do! terminal.IsStuckAt "asia" "blue"
-        do! terminal.Prints "dev set asia up" "asia +up"
-        do! terminal.Prints "kv get --context dev-asia --min-revision 2 color" "^green"
-        do! terminal.Prints "dev set eu down" "eu +down"
-        do! terminal.Ends ExitCode.Unreachable "kv get --context dev-eu color" "with --context dev-us or --context dev-asia\n"
-        do! terminal.IsStuckAt "us" "green"
-        do! terminal.Ends ExitCode.Failed "status --context dev-us" "itself: regatta status --context dev-eu\n"
-        do! terminal.Ends ExitCode.Failed "site promote --context dev-us" "this site is not up to date with the leader site"
-        do! terminal.Prints "site promote --context dev-us --force --yes" @"(?s)\(us\) becomes.*revisions jump.*us is now the leader site"
-        do! terminal.Ends ExitCode.Failed "table revert default --to 4 --context dev-us" "the last one before the jump is 2\n"
-        do! terminal.Prints "dev set * up" "eu +up"
-        do! terminal.Writes "eu" "red"
-        do! terminal.Prints "dev set us cut" "us +cut off"
-        do! terminal.Prints "kv put --context dev-us color black" "^revision"
-        do! terminal.IsStuckAt "eu" "red"
+        do! terminal.WaitUntilKnown "us" "asia"
+        do! terminal.WaitUntilKnown "asia" "us"
+        do! terminal.WriteAt "asia" "blue"
+
+        do!
+            terminal.ExpectExit
+                ExitCode.Failed
+                "table revert default --to 0 --context dev-asia"
+                @"^regatta: asia .*\(eu\)\n.*--context dev-eu\n$"
+
+        do! terminal.ExpectOutput "table revert default --to 0 --context dev-asia --dry-run" "with --context dev-eu\nplan: "
+        do! terminal.ExpectOutput "dev set asia cut" "asia +cut off"
+        do! terminal.ExpectOutput "kv put --context dev-us color green" "^revision 2"
+        do! terminal.ExpectStuckAt "asia" "blue"
+        do! terminal.ExpectOutput "dev set asia up" "asia +up"
+        do! terminal.ExpectOutput "kv get --context dev-asia --min-revision 2 color" "^green"
+        do! terminal.ExpectOutput "dev set eu down" "eu +down"
+        do! terminal.ExpectExit ExitCode.Unreachable "kv get --context dev-eu color" "with --context dev-us or --context dev-asia\n"
+        do! terminal.ExpectStuckAt "us" "green"
+        do! terminal.ExpectExit ExitCode.Failed "status --context dev-us" "itself: regatta status --context dev-eu\n"
+        do! terminal.ExpectExit ExitCode.Failed "site promote --context dev-us" "this site is not up to date with the leader site"
+
+        do!
+            terminal.ExpectOutput
+                "site promote --context dev-us --force --yes"
+                @"(?s)\(us\) becomes.*revisions jump.*us is now the leader site"
+
+        do! terminal.ExpectExit ExitCode.Failed "table revert default --to 4 --context dev-us" "the last one before the jump is 2\n"
+        do! terminal.ExpectOutput "dev set * up" "eu +up"
+        do! terminal.WriteAt "eu" "red"
+        do! terminal.ExpectOutput "dev set us cut" "us +cut off"
+        do! terminal.ExpectOutput "kv put --context dev-us color black" "^revision"
+        do! terminal.ExpectStuckAt "eu" "red"
     }
 
-let private running (terminal: Terminal) (line: string) (body: Terminal -> Task<unit>) =
+let private withDev (terminal: Terminal) (line: string) (body: Terminal -> Task<unit>) =
     task {
         let! dev = terminal.Start line
         let steps = body terminal
@@ -136,49 +147,55 @@ let private running (terminal: Terminal) (line: string) (body: Terminal -> Task<
         let! stopped = dev.Stop()
         do! steps
         expectCleanStop stopped
-        Expect.isLessThan (dev.Announced.Split '\n').Length 20 "it prints only a summary"
+        Expect.isLessThan (dev.StartupOutput.Split '\n').Length 20 "it prints only a summary"
     }
 
 let private promotion =
     testCaseTask "sites can be cut off, killed and healed before and after a promotion, which survives a restart" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
-                do! running (Terminal directory) "dev --nodes 1 --sites eu,us,asia" cutAndPromote
+                do! withDev (Terminal directory) "dev --nodes 1 --sites eu,us,asia" cutAndPromote
 
                 do!
-                    running (Terminal directory) "dev" (fun terminal ->
+                    withDev (Terminal directory) "dev" (fun terminal ->
                         task {
-                            do! terminal.Writes "asia" "white"
-                            do! terminal.Prints "dev set eu down" "eu +down"
-                            do! terminal.Prints "kv get --context dev-asia --consistency global color" "^white"
+                            do! terminal.WriteAt "asia" "white"
+                            do! terminal.ExpectOutput "dev set eu down" "eu +down"
+                            do! terminal.ExpectOutput "kv get --context dev-asia --consistency global color" "^white"
                         })
             }))
 
 let private mistakes =
     testCaseTask "a wrong site, delay or directory is an error that says what to do" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let terminal = Terminal directory
-                do! terminal.Ends ExitCode.Unreachable "dev set * up" "is not running with the data directory .*\n  start `regatta dev`"
-                do! terminal.Ends ExitCode.Usage "dev --sites eu,eu" "different names"
-                do! terminal.Ends ExitCode.Usage "dev set eu 150" "such as 150ms"
 
                 do!
-                    running terminal "dev --nodes 1 --sites eu" (fun _ ->
+                    terminal.ExpectExit
+                        ExitCode.Unreachable
+                        "dev set * up"
+                        "is not running with the data directory .*\n  start `regatta dev`"
+
+                do! terminal.ExpectExit ExitCode.Usage "dev --sites eu,eu" "different names"
+                do! terminal.ExpectExit ExitCode.Usage "dev set eu 150" "such as 150ms"
+
+                do!
+                    withDev terminal "dev --nodes 1 --sites eu" (fun _ ->
                         task {
-                            do! terminal.Ends ExitCode.Usage "dev set us down" "the sites are eu"
-                            do! terminal.Ends ExitCode.Usage "kv get --context dev-ue color" "did you mean dev-eu"
-                            do! terminal.Ends ExitCode.Usage "context delete dev-eu" "not a saved context"
-                            do! terminal.Ends ExitCode.Usage "kv get --context eu color" "did you mean dev-eu"
-                            do! terminal.Prints "--context dev-eu kv put color red" "^revision 1"
-                            do! terminal.Prints "--context=dev-eu kv put -- color blue" "^revision 2"
-                            do! terminal.Prints "table revert default --context dev-eu color" @"- blue\n +\+ red"
-                            do! terminal.Prints "dev set eu down" "eu +down"
-                            do! terminal.Ends ExitCode.Failed "dev --base-port 0" "is already running in"
-                            do! terminal.Prints "dev set * up" "eu +up"
+                            do! terminal.ExpectExit ExitCode.Usage "dev set us down" "the sites are eu"
+                            do! terminal.ExpectExit ExitCode.Usage "kv get --context dev-ue color" "did you mean dev-eu"
+                            do! terminal.ExpectExit ExitCode.Usage "context delete dev-eu" "not a saved context"
+                            do! terminal.ExpectExit ExitCode.Usage "kv get --context eu color" "did you mean dev-eu"
+                            do! terminal.ExpectOutput "--context dev-eu kv put color red" "^revision 1"
+                            do! terminal.ExpectOutput "--context=dev-eu kv put -- color blue" "^revision 2"
+                            do! terminal.ExpectOutput "table revert default --context dev-eu color" @"- blue\n +\+ red"
+                            do! terminal.ExpectOutput "dev set eu down" "eu +down"
+                            do! terminal.ExpectExit ExitCode.Failed "dev --base-port 0" "is already running in"
+                            do! terminal.ExpectOutput "dev set * up" "eu +up"
                         })
 
-                do! terminal.Ends ExitCode.Unreachable "dev set eu down" "is not running"
+                do! terminal.ExpectExit ExitCode.Unreachable "dev set eu down" "is not running"
             }))
 
 let tests = testList "dev faults" [ relay; mistakes; Tier.medium promotion ]

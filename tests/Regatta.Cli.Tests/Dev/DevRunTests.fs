@@ -16,13 +16,13 @@ open Launched
 
 let private development =
     testCaseTask "regatta dev creates the table default, prints its addresses, gets ready, and keeps its data for the next run" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let! first = dev directory
                 let export = if OperatingSystem.IsWindows() then "$env:REGATTA_DEV_DIR = " else "export REGATTA_DEV_DIR="
-                Expect.stringContains first.Announced $"data: {directory}\n" "where the data is"
-                Expect.stringContains first.Announced $"{export}'{directory}'\n" "how to find it"
-                Expect.isMatch first.Announced $"site-0 +up +dev-site-0 +{first.Site.Endpoint} +{first.Rest} +127" "its addresses"
+                Expect.stringContains first.StartupOutput $"data: {directory}\n" "where the data is"
+                Expect.stringContains first.StartupOutput $"{export}'{directory}'\n" "how to find it"
+                Expect.isMatch first.StartupOutput $"site-0 +up +dev-site-0 +{first.Site.Endpoint} +{first.Rest} +127" "its addresses"
                 use http = new HttpClient()
                 let! ready = http.GetAsync(first.Rest + "/readyz")
                 Expect.equal (int ready.StatusCode) 200 "/readyz"
@@ -31,15 +31,15 @@ let private development =
                 let! stopped = first.Stop()
                 Expect.equal stopped (ExitCode.Ok, "") "a clean stop"
                 let! again = dev directory
-                let! got = Run.at again.Site [ "kv"; "get"; "greeting" ]
-                expectOutput [ "hello" ] got
+                let! getResult = Run.at again.Site [ "kv"; "get"; "greeting" ]
+                expectOutput [ "hello" ] getResult
                 let! _ = again.Stop()
                 ()
             }))
 
 let private three =
     testCaseTask "regatta dev --nodes 3 runs a site of three nodes that all accept writes, and keeps its data for the next run" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let run () = launch [] [ "dev"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
 
@@ -47,7 +47,12 @@ let private three =
                 let nodes = endpoints first
                 Expect.hasLength nodes 3 "nodes"
                 let all = String.concat "," nodes
-                let! contexts = ok (Run.withSetup { Run.plain with Environment = [ "REGATTA_DEV_DIR", directory ] } [ "context"; "list" ])
+
+                let! contexts =
+                    outputOf (
+                        Run.withSetup { Run.defaultSetup with Environment = [ "REGATTA_DEV_DIR", directory ] } [ "context"; "list" ]
+                    )
+
                 Expect.isMatch contexts $@"dev-site-0\s+{all}" "the site's context has all its nodes"
 
                 for number, endpoint in List.indexed nodes do
@@ -59,8 +64,8 @@ let private three =
                 let! again = run ()
 
                 for endpoint in endpoints again do
-                    let! got = Run.regatta [ "kv"; "get"; "--consistency"; "site"; "--endpoints"; endpoint; "key 0" ]
-                    expectOutput [ nodes[0] ] got
+                    let! getResult = Run.regatta [ "kv"; "get"; "--consistency"; "site"; "--endpoints"; endpoint; "key 0" ]
+                    expectOutput [ nodes[0] ] getResult
 
                 let! _ = again.Stop()
                 ()
@@ -68,7 +73,7 @@ let private three =
 
 let private twoSites =
     testCaseTask "regatta dev --sites 2 runs a leader site and a follower site, which replicates its writes" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let arguments = [ "dev"; "--sites"; "2"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
                 let! running = launch [] arguments
@@ -76,12 +81,12 @@ let private twoSites =
                 Expect.hasLength nodes 4 "three nodes, and one of the follower site"
                 let leader = String.concat "," (List.take 3 nodes)
                 let follower = nodes[3]
-                Expect.stringContains running.Announced "regatta kv put --context dev-site-0 greeting hello\n" "what to try"
-                Expect.stringContains running.Announced "regatta kv get --context dev-site-1 greeting\n" "and then"
+                Expect.stringContains running.StartupOutput "regatta kv put --context dev-site-0 greeting hello\n" "what to try"
+                Expect.stringContains running.StartupOutput "regatta kv get --context dev-site-1 greeting\n" "and then"
                 let! put = Run.regatta [ "kv"; "put"; "--endpoints"; leader; "greeting"; "hello" ]
                 expectOutput [ "revision 1" ] put
-                let! got = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--min-revision"; "1"; "greeting" ]
-                expectOutput [ "hello" ] got
+                let! getResult = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--min-revision"; "1"; "greeting" ]
+                expectOutput [ "hello" ] getResult
                 let! passed = Run.regatta [ "kv"; "put"; "--endpoints"; follower; "greeting"; "ahoy" ]
                 expectOutput [ "revision 2" ] passed
                 let! read = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "greeting" ]
@@ -91,14 +96,14 @@ let private twoSites =
                 // Reads with the session file return its writes at any site.
                 for number, (writes, reads) in List.indexed [ leader, follower; follower, leader; leader, follower ] do
                     let! _ = Run.regatta ([ "kv"; "put"; "--endpoints"; writes; "count"; $"{number}" ] @ session)
-                    let! got = Run.regatta ([ "kv"; "get"; "--endpoints"; reads; "count" ] @ session)
-                    expectOutput [ $"{number}" ] got
+                    let! getResult = Run.regatta ([ "kv"; "get"; "--endpoints"; reads; "count" ] @ session)
+                    expectOutput [ $"{number}" ] getResult
 
                 let! _ = Run.regatta [ "kv"; "put"; "--endpoints"; leader; "count"; "last" ]
-                let! got = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--consistency"; "global"; "count" ]
-                expectOutput [ "last" ] got
-                let! here = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--min-revision"; "6"; "count" ]
-                expectOutput [ "last" ] here
+                let! getResult = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--consistency"; "global"; "count" ]
+                expectOutput [ "last" ] getResult
+                let! localRead = Run.regatta [ "kv"; "get"; "--endpoints"; follower; "--min-revision"; "6"; "count" ]
+                expectOutput [ "last" ] localRead
                 File.WriteAllText(session[1], "nonsense")
                 let! wrong = Run.regatta ([ "kv"; "get"; "--endpoints"; leader; "count" ] @ session)
                 Expect.equal wrong.Code ExitCode.Usage "no session"
@@ -108,13 +113,13 @@ let private twoSites =
                 Expect.equal (status.Code, status.Errors) (ExitCode.Ok, "") "it follows"
                 use rows = JsonDocument.Parse status.Output
 
-                let shown =
+                let actualRows =
                     [ for row in rows.RootElement.EnumerateArray() do
                           let text (name: string) = (row.GetProperty name).ToString()
 
                           if text "table" = "default" then [ text "state"; text "revision"; text "leader_revision"; text "leader" ] ]
 
-                Expect.equal shown [ [ "following"; "6"; "6"; "1" ] ] "the table"
+                Expect.equal actualRows [ [ "following"; "6"; "6"; "1" ] ] "the table"
                 let nowhere = [ "--session"; Path.Combine(directory, "none", "session") ]
                 let! put = Run.regatta ([ "kv"; "put"; "--endpoints"; leader; "count"; "more" ] @ nowhere)
                 Expect.equal (put.Code, put.Output) (ExitCode.Ok, CommandOutput.lines [ "revision 7" ]) "the write is done"
@@ -126,7 +131,7 @@ let private twoSites =
 /// As a process of its own: the log goes to the process's standard error.
 let private quiet =
     testCaseTask "regatta dev --sites 2 does not warn of nodes that are still starting" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let start = ProcessStartInfo("dotnet", RedirectStandardOutput = true, RedirectStandardError = true)
 
@@ -160,11 +165,11 @@ let private onPath =
     testCaseTask "regatta dev prints the line that makes the command available in another terminal, unless it is available" (fun () ->
         Needs.unix "sh"
 
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let! first = dev directory
                 let! _ = first.Stop()
-                let line = Regex.Match(first.Announced, "^ +(export PATH=.*)$", RegexOptions.Multiline).Groups[1].Value
+                let line = Regex.Match(first.StartupOutput, "^ +(export PATH=.*)$", RegexOptions.Multiline).Groups[1].Value
                 let shell = ProcessStartInfo("sh", [ "-c"; $"{line}; regatta --version" ], RedirectStandardOutput = true)
                 use child = nonNull (Process.Start shell)
                 let! printed = child.StandardOutput.ReadToEndAsync()
@@ -173,7 +178,7 @@ let private onPath =
                 let arguments = [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
                 let! again = launch [ "PATH", $"/nowhere:{AppContext.BaseDirectory}" ] arguments
                 let! _ = again.Stop()
-                Expect.isFalse (again.Announced.Contains "export PATH") again.Announced
+                Expect.isFalse (again.StartupOutput.Contains "export PATH") again.StartupOutput
             }))
 
 let tests = testList "dev" [ development; three; twoSites; onPath; Tier.medium (testSequenced quiet) ]

@@ -19,7 +19,7 @@ open Regatta.Server.Options
 open Regatta.Storage.DataDirectory
 
 let private optionsOf nodes (sites: int) port =
-    DevCommand.Options("/data", DevTopology.Parse(nodes, string sites), port, "ERROR") |> List.ofArray
+    DevCommand.CreateNodeOptions("/data", DevTopology.Parse(nodes, string sites), port, "ERROR") |> List.ofArray
 
 let private options nodes port = optionsOf nodes 1 port
 
@@ -27,7 +27,7 @@ let private layout =
     testList
         "The nodes of a site"
         [ testCase "have ports and directories of their own, and know each other" (fun () ->
-              let shown (node: NodeOptions) =
+              let summarize (node: NodeOptions) =
                   node.DataDirectory,
                   [ node.ApiAddress.Port; (nonNull node.ReplicationAddress).Port; node.RestAddress.Port ],
                   node.RaftAddress
@@ -35,7 +35,7 @@ let private layout =
               let nodes = options 3 9000
 
               Expect.equal
-                  (List.map shown nodes)
+                  (List.map summarize nodes)
                   [ "/data/site-0/node-1", [ 9000; 9001; 9003 ], "127.0.0.1:9002"
                     "/data/site-0/node-2", [ 9010; 9011; 9013 ], "127.0.0.1:9012"
                     "/data/site-0/node-3", [ 9020; 9021; 9023 ], "127.0.0.1:9022" ]
@@ -71,13 +71,13 @@ let private layout =
               Expect.equal (options 1 0).Head.RaftAddress "127.0.0.1:0" "one alone has no peers")
 
           testCase "of a follower site have ports of their own and the leader site's addresses" (fun () ->
-              let shown (node: NodeOptions) =
+              let summarize (node: NodeOptions) =
                   node.DataDirectory, node.Role, [ node.ApiAddress.Port; (nonNull node.ReplicationAddress).Port; node.RestAddress.Port ]
 
               let nodes = optionsOf 3 3 9000
 
               Expect.equal
-                  (nodes |> List.skip 2 |> List.map shown)
+                  (nodes |> List.skip 2 |> List.map summarize)
                   [ "/data/site-0/node-3", NodeRole.Leader, [ 9020; 9021; 9023 ]
                     "/data/site-1/node-1", NodeRole.Follower, [ 9100; 9101; 9103 ]
                     "/data/site-2/node-1", NodeRole.Follower, [ 9200; 9201; 9203 ] ]
@@ -102,7 +102,7 @@ let private layout =
               Expect.notEqual (first ()) taken "another block") ]
 
 /// Options of independent nodes: they need not be one site for these tests.
-let private strangersAt apiPort (directory: string) =
+let private independentNodesAt apiPort (directory: string) =
     [| for id in 1L .. 3L ->
            NodeOptions(
                DataDirectory = Path.Combine(directory, string id),
@@ -113,13 +113,13 @@ let private strangersAt apiPort (directory: string) =
                DiskLowWaterBytes = 0L
            ) |]
 
-let private strangers directory = strangersAt (fun _ -> 0) directory
+let private independentNodes directory = independentNodesAt (fun _ -> 0) directory
 
 let private start options =
     let settings = ReloadableSettings Microsoft.Extensions.Logging.LogLevel.None
-    StartedNodes.StartAsync(options, settings, NullLoggerFactory.Instance, TimeProvider.System, CancellationToken.None)
+    InProcessNodes.StartAsync(options, settings, NullLoggerFactory.Instance, TimeProvider.System, CancellationToken.None)
 
-let private inDirectory (body: string -> Task<unit>) =
+let private withTempDirectory (body: string -> Task<unit>) =
     task {
         let directory = Directory.CreateTempSubdirectory "regatta-dev-"
 
@@ -130,7 +130,7 @@ let private inDirectory (body: string -> Task<unit>) =
     }
 
 /// The directory is not locked any more.
-let private expectFree (options: NodeOptions) =
+let private expectUnlocked (options: NodeOptions) =
     task {
         let! again = start [| options |]
         do! (again :> IAsyncDisposable).DisposeAsync()
@@ -140,9 +140,9 @@ let private together =
     testList
         "Nodes of one process"
         [ testCaseTask "are started and stopped together" (fun () ->
-              inDirectory (fun directory ->
+              withTempDirectory (fun directory ->
                   task {
-                      let options = strangers directory
+                      let options = independentNodes directory
                       let! nodes = start options
                       Expect.equal [ for node in nodes.All -> node.Options.RaftNodeId ] [ 1L; 2L; 3L ] "in order"
                       Expect.isEmpty nodes.NotReadyReasons "ready"
@@ -150,39 +150,39 @@ let private together =
                       let! exits = nodes.StopAsync()
                       Expect.equal [ for exit in exits -> exit.Code ] [ 0; 0; 0 ] "in order"
                       Expect.isTrue nodes.AnyStopped.IsCompletedSuccessfully "stopped"
-                      do! expectFree options[0]
+                      do! expectUnlocked options[0]
                   }))
 
           testCaseTask "do not start if one of them fails to start, and name it" (fun () ->
-              inDirectory (fun directory ->
+              withTempDirectory (fun directory ->
                   task {
                       use taken = new TcpListener(IPAddress.Loopback, 0)
                       taken.Start()
                       let port = (taken.LocalEndpoint :?> IPEndPoint).Port
 
                       for broken in [ 3L; 1L ] do
-                          let options = strangersAt (fun id -> if id = broken then port else 0) directory
-                          let mutable said = ""
+                          let options = independentNodesAt (fun id -> if id = broken then port else 0) directory
+                          let mutable message = ""
 
                           try
                               let! nodes = start options
                               do! (nodes :> IAsyncDisposable).DisposeAsync()
                           with :? NodeStartException as e ->
-                              said <- e.Message
+                              message <- e.Message
 
                           Expect.stringStarts
-                              said
+                              message
                               $"node {broken} cannot start: api.address: cannot listen on http://127.0.0.1:{port}"
                               "which, and why"
 
-                          for one in strangers directory do
-                              do! expectFree one
+                          for nodeOptions in independentNodes directory do
+                              do! expectUnlocked nodeOptions
                   }))
 
           testCaseTask "keep running when one is killed, and watch it again once it is restarted" (fun () ->
-              inDirectory (fun directory ->
+              withTempDirectory (fun directory ->
                   task {
-                      let! nodes = start (strangers directory)
+                      let! nodes = start (independentNodes directory)
                       let stopped = nodes.AnyStopped
                       do! nodes.KillAsync(fun node -> node.RaftNodeId = 2L)
                       do! nodes.RestartAsync((fun _ -> true), CancellationToken.None)
@@ -193,9 +193,9 @@ let private together =
                   }))
 
           testCaseTask "all stop when one of them has stopped" (fun () ->
-              inDirectory (fun directory ->
+              withTempDirectory (fun directory ->
                   task {
-                      let! nodes = start (strangers directory)
+                      let! nodes = start (independentNodes directory)
                       do! nodes.All[1].Node.StopAsync()
                       do! nodes.AnyStopped
                       let! exits = nodes.StopAsync()
@@ -203,11 +203,15 @@ let private together =
                   }))
 
           testCase "exit with the message and exit code of the one that failed" (fun () ->
-              let options = strangers "/nowhere"
-              let asked = NodeExit(0, "the node was asked to stop")
+              let options = independentNodes "/nowhere"
+              let requestedExit = NodeExit(0, "the node was asked to stop")
               let failed = NodeExit(1, "the disk is gone")
               use errors = new StringWriter()
-              Expect.equal (NodeRunner.Report(options, [| asked; failed; asked |], errors)) ExitCode.Failed "exit code"
+
+              Expect.equal
+                  (NodeRunner.ReportExits(options, [| requestedExit; failed; requestedExit |], errors))
+                  ExitCode.Failed
+                  "exit code"
 
               Expect.equal
                   (errors.ToString())
@@ -215,9 +219,13 @@ let private together =
                   "what is said"
 
               use alone = new StringWriter()
-              Expect.equal (NodeRunner.Report([| options[0] |], [| failed |], alone)) ExitCode.Failed "exit code"
+              Expect.equal (NodeRunner.ReportExits([| options[0] |], [| failed |], alone)) ExitCode.Failed "exit code"
               Expect.stringStarts (alone.ToString()) "regatta: the node stopped: the disk is gone\n" "without a number"
               use quiet = new StringWriter()
-              Expect.equal (NodeRunner.Report(options, [| asked; asked; asked |], quiet), quiet.ToString()) (ExitCode.Ok, "") "on request") ]
+
+              Expect.equal
+                  (NodeRunner.ReportExits(options, [| requestedExit; requestedExit; requestedExit |], quiet), quiet.ToString())
+                  (ExitCode.Ok, "")
+                  "on request") ]
 
 let all = testList "dev" [ layout; together ]

@@ -66,7 +66,7 @@ let private guard =
 let private console =
     testCase "the console gives the same verdicts, and keeps comments when it formats" (fun () ->
         Machine.needsCommand "the console's syntax checks" "node"
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let shell = Shell(scratch.Path, "")
         let source (name: string) = name, File.ReadAllText(Path.Join(Build.repository, "src/Regatta.WebConsole/wwwroot", name))
         shell.Write [ source "syntax.js"; source "vendor/codemirror.js"; "package.json", """{"type": "module"}""" ]
@@ -74,7 +74,7 @@ let private console =
         let each (texts: string list) (expression: string) =
             let results = $"{JsonSerializer.Serialize texts}.map(text => {expression})"
             shell.Write [ "run.js", $"import * as syntax from './syntax.js'; process.stdout.write({results}.join('|'))" ]
-            List.zip texts (List.ofArray ((Machine.must "node" [ shell.Path "run.js" ]).Split '|'))
+            List.zip texts (List.ofArray ((Machine.runOrFail "node" [ shell.Path "run.js" ]).Split '|'))
 
         Expect.equal (each (List.map fst json) "syntax.jsonProblems(text).length ? 'invalid' : 'valid'") json "JSON"
         let verdict = "syntax.isTemplate(text) ? 'template' : syntax.yamlProblems(text).length ? 'invalid' : 'valid'"

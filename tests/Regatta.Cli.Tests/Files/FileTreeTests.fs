@@ -13,11 +13,12 @@ open Workspace
 
 let private inScratch name (body: Shell -> unit) =
     testCase name (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         body (Shell(scratch.Path, "")))
 
 let private read (root: string) =
-    List.sort [ for file in FileTree.Read(root, CancellationToken.None).Values -> file.Key.ToStringUtf8(), file.Value.ToStringUtf8() ]
+    List.sort
+        [ for file in KeyFileTree.Read(root, CancellationToken.None).ContentsByKey -> file.Key.ToStringUtf8(), file.Value.ToStringUtf8() ]
 
 let private expectRefusal (root: string) (reason: string) =
     Expect.throwsC (fun () -> read root |> ignore) (fun e -> Expect.stringContains (e :?> CommandException).Message reason root)
@@ -42,10 +43,10 @@ let private names =
 let private windows =
     testCase "paths that Windows takes for another directory, a stream or a device are recognised" (fun () ->
         for path in @"..\up|a\b|C:x|a:stream|NUL|d/con.txt|aux .c/x|COM1|lpt²|CONOUT$|.git./config|.git /x|GIT~1/config|a?".Split '|' do
-            Expect.isFalse (KeyPaths.IsSafeOnWindows path) path
+            Expect.isFalse (KeyFilePathMapper.IsSafeOnWindows path) path
 
         for path in [ "console.json"; "a/.htpasswd"; "a b/null"; "COM10"; "%2Egit/config" ] do
-            Expect.isTrue (KeyPaths.IsSafeOnWindows path) path)
+            Expect.isTrue (KeyFilePathMapper.IsSafeOnWindows path) path)
 
 let private likeGit =
     inScratch "an ignore file selects the same files as in git" (fun shell ->
@@ -53,7 +54,7 @@ let private likeGit =
             "a.c B.C ab cab de d/xa.c b.log #x c++ .hid (1) d/a.c d/ab/x d/e/a.c d/e/keep.log e/d/a.c e/x doc/x n/a.c n/b.log n/x n/m/x"
 
         shell.Write [ for file in files.Split ' ' -> file, "" ]
-        let git (line: string) = Machine.must "git" (shell.Words $"-C ~ {line}")
+        let git (line: string) = Machine.runOrFail "git" (shell.Words $"-C ~ {line}")
         git "init -q" |> ignore
 
         let cases =
@@ -62,8 +63,8 @@ let private likeGit =
 
         for rules in cases.Split '|' do
             shell.Write [ ".regattaignore", rules; "n/.regattaignore", "!b.log\n/x" ]
-            let listed = git "-c core.ignoreCase=false ls-files -o --exclude-per-directory=.regattaignore -x .regattaignore"
-            let expected = listed.Split('\n', StringSplitOptions.RemoveEmptyEntries) |> List.ofArray |> List.sort
+            let gitFiles = git "-c core.ignoreCase=false ls-files -o --exclude-per-directory=.regattaignore -x .regattaignore"
+            let expected = gitFiles.Split('\n', StringSplitOptions.RemoveEmptyEntries) |> List.ofArray |> List.sort
             Expect.equal (List.map fst (read (shell.Path ""))) expected rules
 
         for rule in [ "[a"; "a["; "\\!a"; "a\\.c" ] do
@@ -84,12 +85,12 @@ let private ignoredKeys =
         shell.Write [ for name, text in files -> $"in/{name}", text ]
 
         for command in [ "apply ~/in --prune -y"; "diff ~/in --prune"; "export --dir ~/in --prune -y" ] do
-            shell.Fails(ExitCode.Ok, command, "match the ignore rules: .env, .regattaignore, logs/a")
+            shell.ExpectFailure(ExitCode.Ok, command, "match the ignore rules: .env, .regattaignore, logs/a")
 
         Expect.equal (shell.Keys, shell.Files "in") (".env=theirs .regattaignore=!* a=1 logs/a=1", files) "both sides"
         shell.Write [ "plan.yaml", "rings: [{name: canary, sites: [default], bake: 1h}, {name: world, bake: 1h}]" ]
         List.iter shell.Do [ "release init default --plan ~/plan.yaml"; "kv put logs/a 2 -t default@draft" ]
-        shell.Fails(ExitCode.Failed, "apply ~/in --prune --release -y", "other unreleased changes: logs/a"))
+        shell.ExpectFailure(ExitCode.Failed, "apply ~/in --prune --release -y", "other unreleased changes: logs/a"))
 
 let private links =
     inScratch "a link is read as a copy, unless it leaves the tree, reaches an ignored file or loops" (fun shell ->

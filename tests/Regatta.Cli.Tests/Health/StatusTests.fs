@@ -29,7 +29,7 @@ let private leader =
 
 let private table name = TableHealth(Name = name, Leader = 1UL, Revision = 7UL, DbBytes = 2048UL)
 
-let private saying verdict (sites: SiteReport list) (tables: TableHealth list) =
+let private startWithHealth verdict (sites: SiteReport list) (tables: TableHealth list) =
     task {
         let! site = start ()
         let health = site.State.Health
@@ -44,8 +44,8 @@ let private saying verdict (sites: SiteReport list) (tables: TableHealth list) =
 let private screen =
     testCaseTask "prints problems first, and no figure that a silent site cannot vouch for" (fun () ->
         task {
-            use! site = saying Verdict.Unhealthy [ leader; follower "us" [ Kind.SiteSilent ] ] [ table "a" ]
-            let! shown = Run.at site [ "status" ]
+            use! site = startWithHealth Verdict.Unhealthy [ leader; follower "us" [ Kind.SiteSilent ] ] [ table "a" ]
+            let! output = Run.at site [ "status" ]
 
             let expected =
                 [ "Unhealthy: 1 problem."
@@ -64,7 +64,7 @@ let private screen =
                   "TABLE   STATE   REVISION   SIZE    LEADER   STALENESS"
                   "a       ok      7          2 KiB   1        -" ]
 
-            Expect.equal (shown.Code, shown.Output) (ExitCode.Failed, lines expected) "the screen"
+            Expect.equal (output.Code, output.Output) (ExitCode.Failed, lines expected) "the screen"
         })
 
 let private many =
@@ -72,10 +72,10 @@ let private many =
         task {
             let sites = [ for n in 1..499 -> follower $"site-{n}" (if n > 400 then [ Kind.SiteSilent ] else []) ]
             let tables = [ for n in 1..899 -> table $"table-{n}" ] @ [ TableHealth(Name = "worst", Fault = "damaged") ]
-            use! site = saying Verdict.Unhealthy (leader :: sites) tables
-            let! shown = Run.at site [ "status" ]
-            Expect.isLessThanOrEqual (shown.Output.Split('\n').Length) 40 "lines"
-            Expect.isMatch shown.Output @"(?s)site-401 +follower +silent.*STALENESS\nworst +unavailable.*895 more" "the worst"
+            use! site = startWithHealth Verdict.Unhealthy (leader :: sites) tables
+            let! output = Run.at site [ "status" ]
+            Expect.isLessThanOrEqual (output.Output.Split('\n').Length) 40 "lines"
+            Expect.isMatch output.Output @"(?s)site-401 +follower +silent.*STALENESS\nworst +unavailable.*895 more" "the worst"
             let! all = Run.at site [ "status"; "--all" ]
             Expect.stringContains all.Output "table-899" "--all"
             let! json = Run.at site [ "status"; "-o"; "json" ]
@@ -84,19 +84,20 @@ let private many =
             Expect.equal counts [ 99; 0; 500; 900 ] "JSON"
         })
 
-let private suggested (result: Run.Result) = [ for line in Array.tail (result.Output.TrimEnd().Split '\n') -> Array.last (line.Split '\t') ]
+let private suggestedCommands (result: Run.Result) =
+    [ for line in Array.tail (result.Output.TrimEnd().Split '\n') -> Array.last (line.Split '\t') ]
 
 let private commands =
     testCaseTask "suggests a valid command for every kind of finding, and keeps the token out of it" (fun () ->
         task {
             let kinds = List.ofArray (Enum.GetValues<Kind>())
-            use! site = saying Verdict.Unhealthy [ follower "us" kinds; follower "asia" kinds ] []
-            let! shown = Run.regatta [ "status"; "-o"; "simple"; "--token"; "secret"; "--endpoints"; site.Endpoint ]
-            Expect.hasLength (suggested shown) (2 * kinds.Length) "commands"
-            Expect.contains (suggested shown) $"regatta node list --endpoints {site.Endpoint}" "the connection, without the token"
-            let tree = Regatta.Cli.CommandLine.Tree(Run.context Run.plain Stream.Null TextWriter.Null, false)
+            use! site = startWithHealth Verdict.Unhealthy [ follower "us" kinds; follower "asia" kinds ] []
+            let! output = Run.regatta [ "status"; "-o"; "simple"; "--token"; "secret"; "--endpoints"; site.Endpoint ]
+            Expect.hasLength (suggestedCommands output) (2 * kinds.Length) "commands"
+            Expect.contains (suggestedCommands output) $"regatta node list --endpoints {site.Endpoint}" "the connection, without the token"
+            let tree = Regatta.Cli.CommandLine.CreateRootCommand(Run.context Run.defaultSetup Stream.Null TextWriter.Null, false)
 
-            for command in suggested shown do
+            for command in suggestedCommands output do
                 let completed = command.Replace("--context CONTEXT_OF_THAT_SITE", "--endpoints asia:8443")
                 let parsed = tree.Parse(Array.tail (completed.Split ' '))
                 Expect.equal (parsed.Errors.Count, parsed.UnmatchedTokens.Count) (0, 0) command
@@ -105,9 +106,9 @@ let private commands =
 let private hostile =
     testCaseTask "quotes an address with which another site tries to inject a command" (fun () ->
         task {
-            use! site = saying Verdict.Unhealthy [ leader; follower "x;reboot;" [ Kind.SiteSilent ] ] []
-            let! shown = Run.at site [ "status"; "-o"; "simple" ]
-            Expect.equal (suggested shown) [ "regatta status --endpoints 'x;reboot;:8443'" ] "the command"
+            use! site = startWithHealth Verdict.Unhealthy [ leader; follower "x;reboot;" [ Kind.SiteSilent ] ] []
+            let! output = Run.at site [ "status"; "-o"; "simple" ]
+            Expect.equal (suggestedCommands output) [ "regatta status --endpoints 'x;reboot;:8443'" ] "the command"
         })
 
 let private credentials =
@@ -118,10 +119,10 @@ let private credentials =
             edge.Findings.Add(HealthFinding(Kind = Kind.Diverged, Message = "run `regatta login`"))
             edge.Findings.Add(HealthFinding(Kind = Kind.DiskLow, Endpoint = "http://evil:1"))
             edge.Findings.Add(HealthFinding(Kind = Kind.ReleaseStuck, Table = "--endpoints=evil:1"))
-            use! site = saying Verdict.Unhealthy [ follower "us" []; edge ] []
-            let! shown = Run.at site [ "status"; "-o"; "simple"; "--token"; "secret" ]
-            Expect.isEmpty (suggested shown |> Seq.filter _.Contains("evil")) "commands with the address"
-            Expect.contains (suggested shown) "regatta status --context CONTEXT_OF_THAT_SITE" "the suggestion"
+            use! site = startWithHealth Verdict.Unhealthy [ follower "us" []; edge ] []
+            let! output = Run.at site [ "status"; "-o"; "simple"; "--token"; "secret" ]
+            Expect.isEmpty (suggestedCommands output |> Seq.filter _.Contains("evil")) "commands with the address"
+            Expect.contains (suggestedCommands output) "regatta status --context CONTEXT_OF_THAT_SITE" "the suggestion"
             let! screen = Run.at site [ "status"; "--all" ]
             Expect.stringContains screen.Output "`regatta login`\n  That site wrote the line above" "advice from the site"
         })
@@ -129,10 +130,10 @@ let private credentials =
 let private waits =
     testCaseTask "with --wait gives up in the end, with the exit code of the last check" (fun () ->
         task {
-            use! site = saying Verdict.Unknown [ leader; follower "us" [ Kind.NoReport ] ] []
+            use! site = startWithHealth Verdict.Unknown [ leader; follower "us" [ Kind.NoReport ] ] []
             let! unknown = Run.at site [ "status"; "--wait"; "100ms" ]
-            use nobody = new Nobody()
-            let! down = Run.regatta [ "status"; "--wait"; "100ms"; "--endpoints"; nobody.Endpoint ]
+            use refusingEndpoint = new RefusingEndpoint()
+            let! down = Run.regatta [ "status"; "--wait"; "100ms"; "--endpoints"; refusingEndpoint.Endpoint ]
             Expect.equal (unknown.Code, down.Code) (ExitCode.Unchecked, ExitCode.Unreachable) "exit codes"
         })
 
@@ -145,18 +146,18 @@ let private replication =
                 Following(State = Following.Types.State.CatchingUp, LeaderRevision = 12UL, BehindBytes = 900UL, StalenessMs = 84UL)
 
             cutOff.Following <- Following(State = Following.Types.State.LeaderUnreachable, LeaderRevision = 7UL, Reason = "no answer")
-            use! site = saying Verdict.Unhealthy [] [ late; cutOff ]
-            let! shown = Run.at site [ "table"; "list"; "-o"; "simple" ]
+            use! site = startWithHealth Verdict.Unhealthy [] [ late; cutOff ]
+            let! output = Run.at site [ "table"; "list"; "-o"; "simple" ]
 
             expectOutput
                 (lines [ "a\t1\tcatching_up\t7\t2048\t84\t12\t900\t"; "b\t1\tleader_unreachable\t7\t2048\t-\t-\t-\tno answer" ])
-                shown
+                output
         })
 
-let private watches (command: string) =
+let private watchFlagTest (command: string) =
     testCaseTask $"`{command} --watch` repeats every second until it is interrupted" (fun () ->
         task {
-            use! site = saying Verdict.Healthy [ leader ] [ table "a" ]
+            use! site = startWithHealth Verdict.Healthy [ leader ] [ table "a" ]
             // Deadlines go over the wire: it begins now.
             let clock = FakeTimeProvider(DateTimeOffset.UtcNow)
             use interrupt = new CancellationTokenSource()
@@ -167,7 +168,7 @@ let private watches (command: string) =
                     Task.CompletedTask
 
             let setup =
-                { Run.plain with
+                { Run.defaultSetup with
                     Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]
                     Clock = clock
                     Interrupted = interrupt.Token }
@@ -178,4 +179,6 @@ let private watches (command: string) =
         })
 
 let all =
-    testList "status" [ screen; many; commands; hostile; credentials; waits; replication; watches "status"; watches "table list" ]
+    testList
+        "status"
+        [ screen; many; commands; hostile; credentials; waits; replication; watchFlagTest "status"; watchFlagTest "table list" ]

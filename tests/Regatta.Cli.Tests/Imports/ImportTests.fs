@@ -10,11 +10,11 @@ open Workspace
 let private lines (pairs: (string * string) list) =
     String.concat "" [ for key, value in pairs -> $"{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n" ]
 
-let private feed (shell: Shell) pairs = shell.Write [ "feed", lines pairs ]
-let private numbered first last value = [ for i in first..last -> $"k%04d{i}", value ]
+let private writeFeed (shell: Shell) pairs = shell.Write [ "feed", lines pairs ]
+let private numberedPairs first last value = [ for i in first..last -> $"k%04d{i}", value ]
 
 let private load (shell: Shell) pairs =
-    feed shell pairs
+    writeFeed shell pairs
     shell.Do "import ~/feed"
 
 let private expectTable (shell: Shell) pairs = Expect.equal (shell.Output(ExitCode.Ok, "export")) (lines (List.sort pairs)) "the table"
@@ -29,7 +29,7 @@ let private expectCounts (shell: Shell) options (expected: string) =
     Expect.equal (shell.Output(ExitCode.Ok, prune + options).Trim().Replace("\n", ", ")) expected "the counts"
 
 /// Gives alice the rights, and returns the option with her token.
-let private alice (shell: Shell) (grants: string list) =
+let private grantAlice (shell: Shell) (grants: string list) =
     let token (name: string) (options: string) = "--token " + shell.Output(ExitCode.Ok, $"access token create {name}{options}").Trim()
     let root = token "root" ""
 
@@ -40,39 +40,39 @@ let private alice (shell: Shell) (grants: string list) =
 
 let private batches =
     [ twoSites "shares revisions between records, but writes each record of a key in order" (fun leader follower _ ->
-          load follower (numbered 1 1000 "old" @ [ "k1000", "newer"; "k0001", "new"; "k1000", "new" ])
-          expectTable leader ([ "k0001", "new"; "k1000", "new" ] @ numbered 2 999 "old")
+          load follower (numberedPairs 1 1000 "old" @ [ "k1000", "newer"; "k0001", "new"; "k1000", "new" ])
+          expectTable leader ([ "k0001", "new"; "k1000", "new" ] @ numberedPairs 2 999 "old")
           Expect.equal (field leader "k1000" "version") 3 "the version"
           Expect.isLessThan (field leader "k1000" "mod_revision") 200 "the revisions")
 
       oneSiteWith "--limits.max-txn-operations 3 --limits.max-value-bytes 10" "obeys small limits, and names the line" (fun shell ->
-          let tooLarge = numbered 1 99 "v" @ [ "big", "elevenbytes" ] @ numbered 100 200 "v"
-          feed shell tooLarge
-          shell.Fails(ExitCode.Failed, $"{prune} --yes", "line 100: the value has 11 bytes, which exceeds limits.max-value-bytes")
+          let tooLarge = numberedPairs 1 99 "v" @ [ "big", "elevenbytes" ] @ numberedPairs 100 200 "v"
+          writeFeed shell tooLarge
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes", "line 100: the value has 11 bytes, which exceeds limits.max-value-bytes")
           expectTable shell []
-          shell.Fails(ExitCode.Failed, "import ~/feed", "line 100: value length exceeded")
+          shell.ExpectFailure(ExitCode.Failed, "import ~/feed", "line 100: value length exceeded")
           shell.Do "import ~/feed --from-line 101"
-          expectTable shell (numbered 1 200 "v")
-          feed shell (numbered 11 210 "w")
+          expectTable shell (numberedPairs 1 200 "v")
+          writeFeed shell (numberedPairs 11 210 "w")
           expectCounts shell " --yes" "created 10, updated 190, deleted 10, unchanged 0, skipped 0")
 
       oneSite "stops at a missing table, even with --continue" (fun shell ->
-          feed shell (numbered 1 2000 "v")
+          writeFeed shell (numberedPairs 1 2000 "v")
           let result = shell.Run "import ~/feed -t typo --continue --concurrency 1"
           Expect.stringContains result.Errors "table not found" "the error"
           Expect.notEqual result.Output "written 0\nfailed 2000\n" "it has tried every record")
 
       oneSite "waits for a write rate limit, but no longer than --retry-for" (fun shell ->
           shell.Do "limit set write-rate * 20/s"
-          load shell (numbered 1 800 "v")
-          expectTable shell (numbered 1 800 "v")
+          load shell (numberedPairs 1 800 "v")
+          expectTable shell (numberedPairs 1 800 "v")
           shell.Do "limit set write-rate * 1KiB/s"
-          shell.Fails(ExitCode.Failed, "import ~/feed --retry-for 1ms --continue", "write rate limit"))
+          shell.ExpectFailure(ExitCode.Failed, "import ~/feed --retry-for 1ms --continue", "write rate limit"))
 
       oneSite "skips only the records that the caller may not write, and --prune must read all keys" (fun shell ->
-          let token = alice shell [ "read,write --prefix k" ]
-          feed shell (numbered 1 5 "v" @ [ "other", "v" ] @ numbered 6 9 "v")
-          shell.Fails(ExitCode.Failed, $"{prune} --yes {token}", "read these keys")
+          let token = grantAlice shell [ "read,write --prefix k" ]
+          writeFeed shell (numberedPairs 1 5 "v" @ [ "other", "v" ] @ numberedPairs 6 9 "v")
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes {token}", "read these keys")
           let result = shell.Run $"import ~/feed --continue {token}"
           Expect.equal result.Output "written 9\nfailed 1\n" "the counts"
           Expect.stringContains result.Errors "line 6: " "the line")
@@ -80,23 +80,23 @@ let private batches =
       oneSite "writes to a draft, but --prune refuses a staged table and its draft" (fun shell ->
           shell.Write [ "plan.yaml", "rings: [{name: canary, sites: [default]}, {name: world}]" ]
           shell.Do "release init default --plan ~/plan.yaml"
-          feed shell (numbered 1 50 "v")
+          writeFeed shell (numberedPairs 1 50 "v")
           Expect.equal (shell.Output(ExitCode.Ok, "import ~/feed -t default@draft")) "written 50\nfailed 0\n" "the counts"
           Expect.equal ((shell.Run "import ~/feed").Errors.Split("regatta: ").Length - 1) 1 "one error for all refused batches"
 
           for table in [ "default"; "default@draft" ] do
-              shell.Fails(ExitCode.Failed, $"{prune} --yes -t {table}", "cannot prune")) ]
+              shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes -t {table}", "cannot prune")) ]
 
 let private pruning =
     [ twoSites "writes only the differences at a follower site, and fails if that is cut off" (fun leader follower cut ->
-          load leader (numbered 1 500 "old")
-          let wanted = [ "a", "" ] @ numbered 51 400 "old" @ numbered 401 520 "new"
-          feed leader (("k0100", "overwritten") :: List.rev wanted)
+          load leader (numberedPairs 1 500 "old")
+          let expected = [ "a", "" ] @ numberedPairs 51 400 "old" @ numberedPairs 401 520 "new"
+          writeFeed leader (("k0100", "overwritten") :: List.rev expected)
           let plan = follower.Output(ExitCode.Ok, $"{prune} --dry-run")
           Expect.stringContains plan "21 to create, 100 to update, 50 to delete, 350 unchanged" "the plan"
           Expect.stringContains plan "not atomic" "the plan"
           expectCounts follower " --yes" "created 21, updated 100, deleted 50, unchanged 350, skipped 0"
-          expectTable leader wanted
+          expectTable leader expected
           Expect.equal (field leader "k0100" "version") 1 "an unchanged key"
           expectCounts follower "" "created 0, updated 0, deleted 0, unchanged 471, skipped 0"
           cut ()
@@ -104,23 +104,23 @@ let private pruning =
           follower.Output(ExitCode.Unreachable, $"{prune} --yes --timeout 1s --retry-for 1ms") |> ignore)
 
       oneSite "changes nothing if the input is malformed or cut short, or without confirmation" (fun shell ->
-          load shell (numbered 1 100 "old")
-          shell.Write [ "feed", lines (numbered 1 100 "new") + "{" ]
-          shell.Fails(ExitCode.Failed, $"{prune} --yes", "line 101: this is not JSON")
-          feed shell (numbered 12 300 "new")
-          shell.Fails(ExitCode.Failed, $"{prune} --yes", "would delete 11 of 100 keys")
-          shell.Fails(ExitCode.Usage, $"{prune} --max-delete-percent 11", "needs confirmation")
-          shell.Fails(ExitCode.Usage, $"{prune} --yes --continue", "cannot be used with")
-          shell.Fails(ExitCode.Usage, $"{prune} --yes --from-line 2", "cannot be used with")
-          shell.Fails(ExitCode.Usage, "import ~/feed --dry-run", "need --prune")
-          expectTable shell (numbered 1 100 "old")
-          feed shell []
+          load shell (numberedPairs 1 100 "old")
+          shell.Write [ "feed", lines (numberedPairs 1 100 "new") + "{" ]
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes", "line 101: this is not JSON")
+          writeFeed shell (numberedPairs 12 300 "new")
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes", "would delete 11 of 100 keys")
+          shell.ExpectFailure(ExitCode.Usage, $"{prune} --max-delete-percent 11", "needs confirmation")
+          shell.ExpectFailure(ExitCode.Usage, $"{prune} --yes --continue", "cannot be used with")
+          shell.ExpectFailure(ExitCode.Usage, $"{prune} --yes --from-line 2", "cannot be used with")
+          shell.ExpectFailure(ExitCode.Usage, "import ~/feed --dry-run", "need --prune")
+          expectTable shell (numberedPairs 1 100 "old")
+          writeFeed shell []
           expectCounts shell " --yes --max-delete-percent 100" "created 0, updated 0, deleted 100, unchanged 0, skipped 0")
 
       oneSite "leaves leased keys, and keys that change after the comparison" (fun shell ->
           load shell [ for key in "abcdef" -> string key, "old" ]
           List.iter shell.Do [ "kv put x leased --ttl 1h"; "kv put y leased --ttl 1h" ]
-          feed shell [ for key in "cdefghx" -> string key, "new" ]
+          writeFeed shell [ for key in "cdefghx" -> string key, "new" ]
           let others = [ "kv put a theirs"; "kv put c theirs"; "kv del d"; "kv put e new"; "kv put g theirs"; "kv put z theirs" ]
           let code, errors = shell.Confirm($"{prune} --max-delete-percent 50", fun () -> List.iter shell.Do others)
           Expect.equal code ExitCode.Ok errors
@@ -129,15 +129,15 @@ let private pruning =
           Expect.equal shell.Keys "a=theirs c=theirs e=new f=new g=theirs h=new x=leased y=leased z=theirs" "the table")
 
       oneSite "deletes nothing after a put fails or an interruption, and can be repeated" (fun shell ->
-          load shell (numbered 1 100 "old")
+          load shell (numberedPairs 1 100 "old")
           shell.Do "limit set table-size default 64KiB"
-          let wanted = numbered 2 100 "new" @ [ "large", String.replicate 100_000 "x" ]
-          feed shell wanted
-          shell.Fails(ExitCode.Failed, $"{prune} --yes", "line 100: the write does not fit")
+          let expected = numberedPairs 2 100 "new" @ [ "large", String.replicate 100_000 "x" ]
+          writeFeed shell expected
+          shell.ExpectFailure(ExitCode.Failed, $"{prune} --yes", "line 100: the write does not fit")
           shell.Do "limit set table-size default unlimited"
           shell.Do "limit set write-rate * 1KiB/s"
-          let wanted = wanted @ [ "last", "v" ]
-          feed shell wanted
+          let expected = expected @ [ "last", "v" ]
+          writeFeed shell expected
           use interrupt = new CancellationTokenSource()
 
           let running =
@@ -149,10 +149,10 @@ let private pruning =
           shell.Do "kv get k0001"
           shell.Do "limit set write-rate * unlimited"
           shell.Do $"{prune} --yes"
-          expectTable shell wanted)
+          expectTable shell expected)
 
       twoSites "writes nothing to a table that was recreated after the comparison" (fun leader follower _ ->
-          feed leader (numbered 1 300 "v")
+          writeFeed leader (numberedPairs 1 300 "v")
 
           for shell, table in [ leader, "a"; follower, "b" ] do
               shell.Do $"table create {table}"

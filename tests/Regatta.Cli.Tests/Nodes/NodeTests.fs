@@ -16,7 +16,7 @@ open Regatta.Testing
 open Launched
 
 /// Standard error that tells when a text has been written.
-type private Complaint(awaited: string) =
+type private SignalingErrorWriter(expectedText: string) =
     inherit StringWriter()
     let seen = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
     member _.Seen: Task = seen.Task
@@ -24,7 +24,7 @@ type private Complaint(awaited: string) =
     override this.Write(text: string) =
         base.Write text
 
-        if this.ToString().Contains(awaited, StringComparison.Ordinal) then seen.TrySetResult() |> ignore
+        if this.ToString().Contains(expectedText, StringComparison.Ordinal) then seen.TrySetResult() |> ignore
 
     override this.WriteLine(text: string) =
         this.Write text
@@ -32,7 +32,7 @@ type private Complaint(awaited: string) =
 
 /// A node for one test, stopped cleanly at its end.
 let private withNode (body: FakeSite.Site -> Task<unit>) =
-    inDirectory (fun directory ->
+    withTempDirectory (fun directory ->
         task {
             let! node = dev directory
             do! body node.Site
@@ -42,7 +42,7 @@ let private withNode (body: FakeSite.Site -> Task<unit>) =
 
 let private damaged =
     testCaseTask "a node with a table that cannot be opened reports that and never prints ready" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let! first = dev directory
                 let! stopped = first.Stop()
@@ -50,11 +50,11 @@ let private damaged =
                 let table = Directory.GetDirectories(Path.Combine(directory, "site-0", "node-1", "tables"), "1000?") |> Array.exactlyOne
                 File.Delete(Path.Combine(table, "0", "FLUSHED"))
                 use output = new MemoryStream()
-                use errors = new Complaint("not ready: ")
+                use errors = new SignalingErrorWriter("not ready: ")
                 use interrupt = new CancellationTokenSource()
                 let arguments = [| "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" |]
-                let running = CommandLine.RunAsync(arguments, Run.context Run.plain output errors, interrupt.Token)
-                let! _ = Task.WhenAny(running :> Task, errors.Seen).WaitAsync patience
+                let running = CommandLine.RunAsync(arguments, Run.context Run.defaultSetup output errors, interrupt.Token)
+                let! _ = Task.WhenAny(running :> Task, errors.Seen).WaitAsync timeout
                 do! interrupt.CancelAsync()
                 let! code = running
                 Expect.equal code ExitCode.Ok "a clean stop"
@@ -64,7 +64,7 @@ let private damaged =
 
 let private leader =
     testCaseTask "regatta leader runs a node from file, environment and flags, and stops cleanly" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let file = Path.Combine(directory, "node.yaml")
 
@@ -198,12 +198,16 @@ let private site =
 let private roundTrip =
     testCaseTask "dump returns exactly what load has written, over many pages" (fun () ->
         withNode (fun site ->
-            inDirectory (fun directory ->
+            withTempDirectory (fun directory ->
                 task {
                     let big = String('v', 600_000)
 
                     let nasty =
-                        Gen.sampleWithSeed (FsCheck.Rnd(uint64 Seed.current)) 20 (Scale.pick 100 2000) (Gen.zip Bytes.nasty Bytes.nasty)
+                        Gen.sampleWithSeed
+                            (FsCheck.Rnd(uint64 Seed.current))
+                            20
+                            (Scale.pick 100 2000)
+                            (Gen.zip Bytes.trickyBytes Bytes.trickyBytes)
 
                     use! memory = FakeSite.start ()
 
@@ -264,7 +268,7 @@ let private refusals =
             }))
 
 /// A terminal without input: reads do not return.
-type private SilentInput(reading: TaskCompletionSource) =
+type private BlockingInput(reading: TaskCompletionSource) =
     inherit MemoryStream()
     let forever = new ManualResetEventSlim()
 
@@ -281,11 +285,11 @@ let private interruption =
     testCaseTask "A command that waits for input ends when it is interrupted, with exit code 130" (fun () ->
         task {
             let reading = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
-            use silent = new SilentInput(reading)
+            use silent = new BlockingInput(reading)
             use interrupt = new CancellationTokenSource()
             use output = new MemoryStream()
             use errors = new StringWriter()
-            let waiting = Run.contextWith (new InterruptibleInput(silent)) Run.plain output errors
+            let waiting = Run.contextWith (new InterruptibleInput(silent)) Run.defaultSetup output errors
             let running = CommandLine.RunAsync([| "kv"; "put"; "a"; "-" |], waiting, interrupt.Token)
             do! reading.Task
             do! interrupt.CancelAsync()

@@ -18,7 +18,7 @@ open Regatta.Testing.Sites
 open Launched
 
 /// Takes everything, and keeps it: the path and the body.
-let private collector () =
+let private startCollector () =
     task {
         let received = ConcurrentQueue<string * string>()
         let builder = WebApplication.CreateSlimBuilder()
@@ -39,11 +39,11 @@ let private collector () =
         return application, Seq.head application.Urls, received
     }
 
-let rec private arrives (received: ConcurrentQueue<string * string>) (metric: string) : Task =
+let rec private waitForMetric (received: ConcurrentQueue<string * string>) (metric: string) : Task =
     task {
         if received |> Seq.exists (fun (path, body) -> path = "/v1/metrics" && body.Contains metric) |> not then
             do! Task.Delay(TimeSpan.FromMilliseconds 50.0, TimeProvider.System)
-            do! arrives received metric
+            do! waitForMetric received metric
     }
 
 /// A call that is part of a trace; "": of none.
@@ -68,7 +68,7 @@ let all =
               "a client's trace goes through the leader site to the other sites; metrics have histograms, and logs are JSON"
               (fun fleet ->
                   task {
-                      let! application, url, received = collector ()
+                      let! application, url, received = startCollector ()
 
                       use _ = application
                       let traced = [ "--telemetry.endpoint"; url; "--telemetry.trace-percent"; "100" ]
@@ -89,11 +89,11 @@ let all =
                       do! call south "KV/Range" """{"table": "ZGVmYXVsdA==", "key": "a2V5", "minRevision": "2"}""" forwarded
 
                       for name in [ "regatta.raft.log.sync.duration"; "regatta_table_revision"; "http.server.request.duration" ] do
-                          do! (arrives received name).WaitAsync patience
+                          do! (waitForMetric received name).WaitAsync timeout
 
                       // They send what they have left.
                       for node in [ follower; leader ] do
-                          let! code = node.Process.Terminate patience
+                          let! code = node.Process.Terminate timeout
                           Expect.equal code 0 node.Log
 
                       let has (trace: string) (span: string) site =

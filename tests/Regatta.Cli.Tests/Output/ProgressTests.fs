@@ -17,11 +17,11 @@ type private Screen() =
         base.Write text
         if text.Contains "[work]" then screen.Shown.TrySetResult() |> ignore
 
-let private shownAfter terminal (seconds: float) isLong =
+let private outputAfter terminal (seconds: float) isLong =
     task {
         let clock = FakeTimeProvider()
         use screen = new Screen()
-        let context = Run.context { Run.plain with Clock = clock; Terminal = terminal } Stream.Null screen
+        let context = Run.context { Run.defaultSetup with Clock = clock; Terminal = terminal } Stream.Null screen
 
         let work () =
             task {
@@ -38,14 +38,14 @@ let tests =
         "progress"
         [ testTask "short work shows nothing" {
               for terminal, seconds in [ true, 0.9; false, 14.0 ] do
-                  let! shown = shownAfter terminal seconds false
-                  Expect.equal shown "" $"terminal: {terminal}"
+                  let! output = outputAfter terminal seconds false
+                  Expect.equal output "" $"terminal: {terminal}"
           }
           testTask "long work prints plain lines without a terminal" {
-              let! shown = shownAfter false 15.0 true
-              Expect.equal shown "progress: [work] (25%, 15s)\n" "standard error"
+              let! output = outputAfter false 15.0 true
+              Expect.equal output "progress: [work] (25%, 15s)\n" "standard error"
           }
           testTask "long work draws a bar on a terminal" {
-              let! shown = shownAfter true 1.0 true
-              Expect.stringContains shown "25%" "standard error"
+              let! output = outputAfter true 1.0 true
+              Expect.stringContains output "25%" "standard error"
           } ]

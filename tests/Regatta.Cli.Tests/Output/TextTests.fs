@@ -10,15 +10,15 @@ open Regatta.Cli.Output
 open Regatta.Client
 open Regatta.Testing
 
-let private text (bytes: byte array) = EscapedText.Of(ReadOnlySpan bytes)
+let private text (bytes: byte array) = ByteEscaping.Escape(ReadOnlySpan bytes)
 
 let private parse (text: string) =
     let mutable bytes = [||]
     let mutable error = null
-    if EscapedText.TryParse(text, &bytes, &error) then Ok bytes else Error(string error)
+    if ByteEscaping.TryParse(text, &bytes, &error) then Ok bytes else Error(string error)
 
-let private isSafe (shown: string) =
-    shown
+let private isSafe (escaped: string) =
+    escaped
     |> Seq.forall (fun c -> not (Char.IsControl c) && c <> '\u2028' && c <> '\u2029' && c <> '\u202E' && c <> '\uFEFF')
 
 let private escaped =
@@ -27,12 +27,12 @@ let private escaped =
         [ Property.test
               "of any bytes is one line without control characters, and is parsed to the same bytes"
               2000
-              Bytes.nasty
+              Bytes.trickyBytes
               Bytes.shrink
               (fun bytes ->
-                  let shown = text bytes
-                  Expect.isTrue (isSafe shown) $"%A{shown} would steer a terminal"
-                  Expect.equal (parse shown) (Ok bytes) "reading back")
+                  let escaped = text bytes
+                  Expect.isTrue (isSafe escaped) $"%A{escaped} would steer a terminal"
+                  Expect.equal (parse escaped) (Ok bytes) "reading back")
 
           testCase "leaves readable text unchanged" (fun () ->
               Expect.equal (text (Bytes.ofText "caf\u00e9 \U0001F600")) "caf\u00e9 \U0001F600" "UTF-8 stays"
@@ -45,26 +45,26 @@ let private escaped =
                   Expect.isError (parse wrong) wrong)
 
           testCase "is shortened to a length, marked by dots" (fun () ->
-              Expect.equal (EscapedText.Shortened(ReadOnlySpan(Bytes.ofText "12345678"), 8)) "12345678" "fits"
-              Expect.equal (EscapedText.Shortened(ReadOnlySpan(Bytes.ofText "123456789"), 8)) "12345..." "does not fit"
-              Expect.equal (EscapedText.Shortened(ReadOnlySpan(Array.create 10000 1uy), 8)) "\\x01\\..." "long binary"
+              Expect.equal (ByteEscaping.EscapeAndTruncate(ReadOnlySpan(Bytes.ofText "12345678"), 8)) "12345678" "fits"
+              Expect.equal (ByteEscaping.EscapeAndTruncate(ReadOnlySpan(Bytes.ofText "123456789"), 8)) "12345..." "does not fit"
+              Expect.equal (ByteEscaping.EscapeAndTruncate(ReadOnlySpan(Array.create 10000 1uy), 8)) "\\x01\\..." "long binary"
 
               Expect.equal
-                  (EscapedText.Shortened(ReadOnlySpan(Bytes.ofText "abcd\U0001F600\U0001F600\U0001F600"), 8))
+                  (ByteEscaping.EscapeAndTruncate(ReadOnlySpan(Bytes.ofText "abcd\U0001F600\U0001F600\U0001F600"), 8))
                   "abcd..."
                   "between characters") ]
 
 let private json (bytes: byte array) =
     let buffer = ArrayBufferWriter<byte>()
     buffer.Write(ReadOnlySpan(Bytes.ofText "{"))
-    JsonText.WriteField(buffer, ReadOnlySpan(Bytes.ofText "key"), ReadOnlySpan bytes)
+    JsonBytesWriter.WriteField(buffer, ReadOnlySpan(Bytes.ofText "key"), ReadOnlySpan bytes)
     buffer.Write(ReadOnlySpan(Bytes.ofText "}"))
     Bytes.toText (buffer.WrittenSpan.ToArray())
 
 let private jsonText =
     testList
         "JSON text"
-        [ Property.test "of any bytes is parsed to the same bytes by another parser" 2000 Bytes.nasty Bytes.shrink (fun bytes ->
+        [ Property.test "of any bytes is parsed to the same bytes by another parser" 2000 Bytes.trickyBytes Bytes.shrink (fun bytes ->
               use document = JsonDocument.Parse(json bytes)
 
               let read =
@@ -116,7 +116,7 @@ let private arguments =
           testCase "durations have a unit" (fun () ->
               let parse (text: string) =
                   let mutable value = TimeSpan.Zero
-                  if Duration.TryParse(text, &value) then Some value.TotalMilliseconds else None
+                  if DurationArgument.TryParse(text, &value) then Some value.TotalMilliseconds else None
 
               Expect.equal (parse "500ms") (Some 500.0) "ms"
               Expect.equal (parse "1.5s") (Some 1500.0) "s"
@@ -127,9 +127,9 @@ let private arguments =
                   Expect.isNone (parse wrong) wrong)
 
           testCase "a correction is only suggested if a similar word exists" (fun () ->
-              let known = [ "get"; "put"; "range"; "api.address" ]
-              Expect.equal (Suggestions.Of("gte", known)) "get" "two letters swapped"
-              Expect.equal (Suggestions.Of("api.adress", known)) "api.address" "one missing"
-              Expect.isNull (Suggestions.Of("xyz", known)) "nothing near") ]
+              let knownNames = [ "get"; "put"; "range"; "api.address" ]
+              Expect.equal (TypoSuggestions.FindClosest("gte", knownNames)) "get" "two letters swapped"
+              Expect.equal (TypoSuggestions.FindClosest("api.adress", knownNames)) "api.address" "one missing"
+              Expect.isNull (TypoSuggestions.FindClosest("xyz", knownNames)) "nothing near") ]
 
 let all = testList "text" [ escaped; jsonText; selection; arguments ]

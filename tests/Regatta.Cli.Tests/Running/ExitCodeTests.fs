@@ -20,13 +20,13 @@ let private errors =
         [ testCaseTask "has an exit code of its own, a message, and says what to do" (fun () ->
               task {
                   use! site = withKeys ()
-                  use nobody = new Nobody()
-                  let! unreachable = Run.regatta [ "kv"; "get"; "a"; "--endpoints"; nobody.Endpoint ]
+                  use refusingEndpoint = new RefusingEndpoint()
+                  let! unreachable = Run.regatta [ "kv"; "get"; "a"; "--endpoints"; refusingEndpoint.Endpoint ]
                   Expect.equal unreachable.Code ExitCode.Unreachable "unreachable"
 
                   Expect.equal
                       unreachable.Errors
-                      $"regatta: no node answers at {nobody.Endpoint} (connection refused)\n  start a node with `regatta dev`, or use --endpoints with the address of a running one\n"
+                      $"regatta: no node answers at {refusingEndpoint.Endpoint} (connection refused)\n  start a node with `regatta dev`, or use --endpoints with the address of a running one\n"
                       "unreachable"
 
                   let! table = Run.at site [ "kv"; "get"; "a"; "-t"; "nope" ]
@@ -53,7 +53,7 @@ let private errors =
                       (ExitCode.OutcomeUnknown, "regatta: lost\n  the write may have been applied: read before you repeat it\n")
                       "unknown"
 
-                  site.State.Fault <- fun _ _ -> refuseKnowing WriteOutcome.Applied StatusCode.Unknown "not here yet"
+                  site.State.Fault <- fun _ _ -> refuseWithOutcome WriteOutcome.Applied StatusCode.Unknown "not here yet"
                   let! applied = Run.at site [ "kv"; "put"; "a"; "b" ]
 
                   Expect.equal
@@ -65,13 +65,13 @@ let private errors =
           testCaseTask "by timeout is reported within the timeout" (fun () ->
               task {
                   use! site = withKeys ()
-                  let never = TaskCompletionSource()
-                  site.State.Fault <- fun _ _ -> never.Task
+                  let neverCompleted = TaskCompletionSource()
+                  site.State.Fault <- fun _ _ -> neverCompleted.Task
                   // Half of it is for the connection, also on a busy machine.
                   let reading = Run.at site [ "kv"; "get"; "a"; "--timeout"; "4s" ]
                   let! write = Run.at site [ "kv"; "put"; "a"; "b"; "--timeout"; "4s" ]
                   let! read = reading
-                  never.SetResult()
+                  neverCompleted.SetResult()
                   Expect.equal (read.Code, write.Code) (ExitCode.Unreachable, ExitCode.OutcomeUnknown) "exit codes"
                   Expect.stringContains read.Errors "--timeout" "what to do"
               })
@@ -84,20 +84,20 @@ let private errors =
                       [ [ "kv"; "get"; "a" ], "regatta: interrupted\n"
                         [ "kv"; "put"; "a"; "b" ], "regatta: interrupted\n  the write may have been applied: read before you repeat it\n" ] do
                       use interrupt = new CancellationTokenSource()
-                      let never = TaskCompletionSource()
+                      let neverCompleted = TaskCompletionSource()
 
                       site.State.Fault <-
                           fun _ _ ->
                               interrupt.Cancel()
-                              never.Task
+                              neverCompleted.Task
 
                       let setup =
-                          { Run.plain with
+                          { Run.defaultSetup with
                               Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]
                               Interrupted = interrupt.Token }
 
                       let! result = Run.withSetup setup arguments
-                      never.SetResult()
+                      neverCompleted.SetResult()
                       Expect.equal (result.Code, result.Errors) (ExitCode.Interrupted, errors) $"%A{arguments}"
               }) ]
 

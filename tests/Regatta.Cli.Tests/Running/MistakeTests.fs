@@ -10,7 +10,7 @@ open Regatta.Transport
 open Launched
 
 /// Reserved for documentation (RFC 5737): no machine has it.
-let private foreign = "192.0.2.1"
+let private unassignedAddress = "192.0.2.1"
 
 /// A node with free ports, but for what the arguments say.
 let private node (directory: string) (arguments: string list) =
@@ -29,21 +29,22 @@ let private node (directory: string) (arguments: string list) =
       for name, value in free do
           if not (List.contains name arguments) then yield! [ name; value ] ]
 
-let private ofThree = [ "--raft.initial-members"; $"1={foreign}:7001,2={foreign}:7002,3={foreign}:7003" ]
+let private threeMemberOptions =
+    [ "--raft.initial-members"; $"1={unassignedAddress}:7001,2={unassignedAddress}:7002,3={unassignedAddress}:7003" ]
 
 /// The command, its exit code, and what it says. The directory has a file `file` and a directory `full` with something in it.
 let private mistakes directory =
     let at (name: string) = Path.GetFullPath(name, directory)
     let node = node directory
-    let lacks option = $"%s{option}: cannot listen on http://{foreign}:0: this machine does not have that address"
+    let lacks option = $"%s{option}: cannot listen on http://{unassignedAddress}:0: this machine does not have that address"
     let unreachable = [ "--endpoints"; "127.0.0.1:1" ]
 
-    [ node [ "--api.address"; $"http://{foreign}:0" ], ExitCode.Failed, lacks "api.address"
-      node [ "--rest.address"; $"http://{foreign}:0" ], ExitCode.Failed, lacks "rest.address"
-      node [ "--replication.address"; $"http://{foreign}:0" ], ExitCode.Failed, lacks "replication.address"
-      node ([ "--raft.address"; $"{foreign}:7001" ] @ ofThree),
+    [ node [ "--api.address"; $"http://{unassignedAddress}:0" ], ExitCode.Failed, lacks "api.address"
+      node [ "--rest.address"; $"http://{unassignedAddress}:0" ], ExitCode.Failed, lacks "rest.address"
+      node [ "--replication.address"; $"http://{unassignedAddress}:0" ], ExitCode.Failed, lacks "replication.address"
+      node ([ "--raft.address"; $"{unassignedAddress}:7001" ] @ threeMemberOptions),
       ExitCode.Failed,
-      $"raft.address: cannot listen on {foreign}:7001: this machine does not have that address"
+      $"raft.address: cannot listen on {unassignedAddress}:7001: this machine does not have that address"
       node [ "--data-dir"; at "file" ], ExitCode.Failed, $"""data directory {at "file"} cannot be created"""
       node [ "--data-dir"; at "file/below" ], ExitCode.Failed, $"""data directory {at "file/below"} cannot be created"""
       node [ "--data-dir"; at "full" ], ExitCode.Failed, "choose an empty directory"
@@ -74,17 +75,17 @@ let private mistakes directory =
 
 let private reported =
     testCaseTask "A wrong address, file or directory is named with a reason, and never called a bug" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 File.WriteAllText(Path.Combine(directory, "file"), "")
                 Directory.CreateDirectory(Path.Combine(directory, "full", "something")) |> ignore
 
                 for arguments, code, part in mistakes directory do
                     let! result = Run.regatta arguments
-                    let shown = $"%A{arguments}: %s{result.Errors}"
-                    Expect.stringContains result.Errors part shown
-                    Expect.equal result.Code code shown
-                    Expect.isFalse (result.Errors.Contains "bug") shown
+                    let description = $"%A{arguments}: %s{result.Errors}"
+                    Expect.stringContains result.Errors part description
+                    Expect.equal result.Code code description
+                    Expect.isFalse (result.Errors.Contains "bug") description
             }))
 
 let private refused =
@@ -97,12 +98,12 @@ let private refused =
             let refusal = SocketException(int error)
 
             for e in [ refusal :> exn; IOException("Failed to bind", refusal) ] do
-                Expect.isTrue (ListenFailure.Is e) part
+                Expect.isTrue (ListenFailure.IsListenError e) part
                 Expect.stringStarts (ListenFailure.Describe("api.address", "X", e)) $"api.address: cannot listen on X: {part}" part)
 
 let private wrongPort =
     testCaseTask "A command that is sent to a node's HTTP or etcd port says which port is right" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let! node = dev directory
                 let! http = Run.regatta [ "kv"; "put"; "a"; "1"; "--endpoints"; node.Rest ]
@@ -121,11 +122,11 @@ let private json =
             Expect.stringContains result.Errors "this is not JSON: trailing comma at column 24\n" "the message"
         })
 
-let private kept =
+let private retained =
     testCaseTask "Changing a context's table keeps its endpoints, and replacing a file keeps its permissions" (fun () ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
-                let run = Run.withSetup { Run.plain with Environment = [ "XDG_CONFIG_HOME", directory ] }
+                let run = Run.withSetup { Run.defaultSetup with Environment = [ "XDG_CONFIG_HOME", directory ] }
                 let file = Path.Combine(directory, "regatta", "contexts.json")
                 let! _ = run [ "context"; "set"; "eu"; "--endpoints"; "eu-1:8443" ]
                 let mode = Regatta.Platform.FileModes.PrivateFile ||| UnixFileMode.GroupRead
@@ -135,4 +136,4 @@ let private kept =
                 if not (OperatingSystem.IsWindows()) then Expect.equal (File.GetUnixFileMode file) mode "the permissions"
             }))
 
-let all = testList "mistakes" [ reported; refused; wrongPort; json; kept ]
+let all = testList "mistakes" [ reported; refused; wrongPort; json; retained ]

@@ -15,7 +15,7 @@ let private stop (node: Node) =
 let all =
     testList
         "A write's outcome"
-        [ drill "at a follower site whose leader site is down: exit code 4, and the text says that nothing was written" (fun fleet ->
+        [ onRealNodes "at a follower site whose leader site is down: exit code 4, and the text says that nothing was written" (fun fleet ->
               task {
                   let! leader = fleet.Leader()
                   // Without a link, so that the follower site sees the leader site close its connections and refuse new ones.
@@ -33,11 +33,11 @@ let all =
                   do! stop follower
               })
 
-          drill "and every other message of a node reaches a client 100 ms away before its deadline" (fun fleet ->
+          onRealNodes "and every other message of a node reaches a client 100 ms away before its deadline" (fun fleet ->
               task {
                   let! node = fleet.Leader()
                   let link = fleet.Link()
-                  link.LeadTo(Some node.Ports.Clients)
+                  link.ForwardTo(Some node.Ports.Clients)
                   link.Delay(TimeSpan.FromMilliseconds 50.0)
                   let! late = regatta $"kv get a --min-revision 1000 --timeout 3s --endpoints {link.Address}"
                   Expect.stringContains late.Errors "this node has revision" "the node's words"

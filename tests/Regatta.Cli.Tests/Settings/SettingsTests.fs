@@ -19,12 +19,12 @@ let private environment (pairs: (string * string) list) =
     EnvironmentSettings.Read variables
 
 let private flags (pairs: (string * string) list) =
-    SettingsLayer([| for name, value in pairs -> Setting(name, value, "flag --" + name) |], [||])
+    SettingsLayer([| for name, value in pairs -> RawNodeSetting(name, value, "flag --" + name) |], [||])
 
-let private yaml (lines: string list) = ConfigFile.Parse("node.yaml", String.concat "\n" lines)
-let private json (text: string) = ConfigFile.Parse("node.json", text)
+let private yaml (lines: string list) = NodeConfigFileReader.Parse("node.yaml", String.concat "\n" lines)
+let private json (text: string) = NodeConfigFileReader.Parse("node.json", text)
 
-let private found (layer: SettingsLayer) = [ for setting in layer.Settings -> setting.Name, setting.Text ]
+let private settingsOf (layer: SettingsLayer) = [ for setting in layer.Settings -> setting.Name, setting.Text ]
 
 let private resolve (layers: SettingsLayer list) = EffectiveSettings.Resolve(NodeOptions(), Array.ofList layers)
 
@@ -45,10 +45,10 @@ let private precedence =
               Expect.equal settings.Options.LogLevel Microsoft.Extensions.Logging.LogLevel.Error "environment"
               Expect.equal settings.Options.ClusterName "f" "file"
               Expect.equal settings.Options.MaxIterations 64L "default"
-              Expect.equal (settings.SourceOf "raft.node-id") "flag --raft.node-id" "source: flag"
-              Expect.equal (settings.SourceOf "log-level") "environment variable REGATTA_LOG_LEVEL" "source: environment"
-              Expect.equal (settings.SourceOf "site-name") "node.yaml, line 3" "source: file"
-              Expect.equal (settings.SourceOf "limits.max-iterations") "default" "source: default")
+              Expect.equal (settings.GetSource "raft.node-id") "flag --raft.node-id" "source: flag"
+              Expect.equal (settings.GetSource "log-level") "environment variable REGATTA_LOG_LEVEL" "source: environment"
+              Expect.equal (settings.GetSource "site-name") "node.yaml, line 3" "source: file"
+              Expect.equal (settings.GetSource "limits.max-iterations") "default" "source: default")
 
           testCase "all are checked, also those that are overridden" (fun () ->
               let settings = resolve [ yaml [ "raft.node-id: many" ]; dataDir; flags [ "raft.node-id", "4" ] ]
@@ -86,12 +86,12 @@ let private files =
                     "raft.initial-members:"
                     "  1: h:1"
                     "  2: h:2" ]
-              |> fun layer -> Expect.equal (found layer, List.ofSeq layer.Errors) (expected, []) "YAML"
+              |> fun layer -> Expect.equal (settingsOf layer, List.ofSeq layer.Errors) (expected, []) "YAML"
 
               json
                   """{"data-dir": "/d", "api": {"address": "http://127.0.0.1:1", "default-deadline": "2s"}, "tables.enabled": false,
                       "tables": {"names": ["a", "b"]}, "raft": {"initial-members": {"1": "h:1", "2": "h:2"}}}"""
-              |> fun layer -> Expect.equal (found layer, List.ofSeq layer.Errors) (expected, []) "JSON")
+              |> fun layer -> Expect.equal (settingsOf layer, List.ofSeq layer.Errors) (expected, []) "JSON")
 
           testCase "from docs/how-to/services.md is valid for a node of a site of three" (fun () ->
               let rec repository (directory: DirectoryInfo) =
@@ -109,12 +109,12 @@ let private files =
               let tables = "tables.names: [default]\n"
 
               for role, changed in [ NodeRole.Leader, tables + examples[2]; NodeRole.Follower, examples[1] ] do
-                  let file = ConfigFile.Parse("node.yaml", examples.Head.Replace(tables, changed))
+                  let file = NodeConfigFileReader.Parse("node.yaml", examples.Head.Replace(tables, changed))
                   let settings = EffectiveSettings.Resolve(NodeOptions(Role = role), [| file |])
                   Expect.isEmpty settings.Errors $"%A{List.ofSeq settings.Errors}"
                   Expect.hasLength settings.Options.Members 3 "nodes")
 
-          testCase "may be empty" (fun () -> Expect.equal (found (yaml []), found (json "{}")) ([], []) "nothing")
+          testCase "may be empty" (fun () -> Expect.equal (settingsOf (yaml []), settingsOf (json "{}")) ([], []) "nothing")
 
           testCase "with an unknown key is refused, and the nearest key is named" (fun () ->
               expectError
@@ -142,8 +142,8 @@ let private files =
               expectError "node.yaml, line 2" (yaml [ "data-dir: a"; "  b: [" ])
               expectError "node.json, line 2" (json "{\n,")
               expectError "must be a map" (yaml [ "- a" ])
-              expectError "must end in .yaml" (ConfigFile.Parse("node.toml", ""))
-              expectError "cannot be read" (ConfigFile.Read "/nowhere/node.yaml")) ]
+              expectError "must end in .yaml" (NodeConfigFileReader.Parse("node.toml", ""))
+              expectError "cannot be read" (NodeConfigFileReader.Read "/nowhere/node.yaml")) ]
 
 let private variables =
     testList
@@ -151,7 +151,7 @@ let private variables =
         [ testCase "has every option under its name, in upper case" (fun () ->
               for option in OptionCatalog.All do
                   let name = "REGATTA_" + option.Name.ToUpperInvariant().Replace('.', '_').Replace('-', '_')
-                  Expect.equal (found (environment [ name, "x" ])) [ option.Name, "x" ] name)
+                  Expect.equal (settingsOf (environment [ name, "x" ])) [ option.Name, "x" ] name)
 
           testCase "with an unknown REGATTA_ variable is refused, and the nearest one is named" (fun () ->
               expectError
@@ -177,7 +177,7 @@ let private variables =
                         "REGATTA_LEADER_PORT_8443_TCP_PROTO", "tcp"
                         "PATH", "/bin" ]
 
-              Expect.equal (found layer, List.ofSeq layer.Errors) ([], []) "nothing read, nothing refused") ]
+              Expect.equal (settingsOf layer, List.ofSeq layer.Errors) ([], []) "nothing read, nothing refused") ]
 
 let private printing =
     testList
@@ -190,12 +190,12 @@ let private printing =
                         flags [ "data-dir", "/with blank/d"; "api.address", "http://[::1]:0" ] ]
 
               Expect.isEmpty settings.Errors "errors"
-              let again = resolve [ ConfigFile.Parse("again.yaml", ConfigPrinter.Print settings) ]
+              let again = resolve [ NodeConfigFileReader.Parse("again.yaml", ConfigPrinter.Print settings) ]
               Expect.isEmpty again.Errors "errors of the printed file"
 
               Expect.equal
-                  (List.ofSeq (OptionCatalog.Effective again.Options))
-                  (List.ofSeq (OptionCatalog.Effective settings.Options))
+                  (List.ofSeq (OptionCatalog.GetEffectiveValues again.Options))
+                  (List.ofSeq (OptionCatalog.GetEffectiveValues settings.Options))
                   "options")
 
           testCase "prints the source of each value and never a secret" (fun () ->
@@ -210,7 +210,7 @@ let private printing =
               task {
                   let! result =
                       Run.withSetup
-                          { Run.plain with Environment = [ "REGATTA_LOG_LEVEL", "WARN" ] }
+                          { Run.defaultSetup with Environment = [ "REGATTA_LOG_LEVEL", "WARN" ] }
                           [ "leader"; "--print-config"; "--data-dir"; "/d"; "--tables.enabled" ]
 
                   Expect.equal result.Code ExitCode.Ok "exit code"
@@ -236,11 +236,11 @@ let private printing =
                           File.WriteAllText(path, text)
                           path
 
-                      let one = write "one.yaml" "site-name: one\ndata-dir: /d\n"
+                      let firstFile = write "one.yaml" "site-name: one\ndata-dir: /d\n"
                       let two = write "two.json" """{"site-name": "two", "data-dir": "/d"}"""
-                      let setup = { Run.plain with Environment = [ "REGATTA_CONFIG", one ] }
+                      let setup = { Run.defaultSetup with Environment = [ "REGATTA_CONFIG", firstFile ] }
                       let! fromEnvironment = Run.withSetup setup [ "leader"; "--print-config" ]
-                      Expect.stringContains fromEnvironment.Output $"site-name: one  # {one}, line 1\n" "REGATTA_CONFIG"
+                      Expect.stringContains fromEnvironment.Output $"site-name: one  # {firstFile}, line 1\n" "REGATTA_CONFIG"
                       let! fromFlag = Run.withSetup setup [ "leader"; "--print-config"; "--config"; two ]
                       Expect.stringContains fromFlag.Output $"site-name: two  # {two}\n" "--config"
                   finally

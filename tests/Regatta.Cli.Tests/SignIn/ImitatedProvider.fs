@@ -23,7 +23,7 @@ type Brand =
 let private interval = 77
 
 /// Skips the pauses between polls, also after one `slow_down`.
-let impatientClock =
+let noDelayClock =
     { new TimeProvider() with
         member _.CreateTimer(callback, state, due, period) =
             let isPause = List.contains due.TotalSeconds [ float interval; float interval + 5. ]
@@ -60,7 +60,7 @@ type Provider(brand: Brand) as this =
         | Some user -> ok [ "id_token", tokenOf user; "refresh_token", user ]
         | None -> error 403 "access_denied"
 
-    let answer (path: string) (field: string -> string) =
+    let respond (path: string) (field: string -> string) =
         match path with
         | "/.well-known/openid-configuration" -> metadata ()
         | "/keys" ->
@@ -84,7 +84,7 @@ type Provider(brand: Brand) as this =
     let serve (http: HttpContext) : Task =
         task {
             if http.Request.HasFormContentType then do! http.Request.ReadFormAsync() :> Task
-            let status, fields = answer (string http.Request.Path) (fun name -> string http.Request.Form[name])
+            let status, fields = respond (string http.Request.Path) (fun name -> string http.Request.Form[name])
             http.Response.StatusCode <- status
             do! http.Response.WriteAsync(JsonSerializer.Serialize(dict fields))
         }

@@ -14,15 +14,15 @@ open Regatta.Client
 open Regatta.Testing.Sites
 
 let private setupOf (fleet: Fleet) =
-    { Run.plain with
+    { Run.defaultSetup with
         Environment = [ "XDG_CONFIG_HOME", fleet.Path "home" ]
-        Clock = impatientClock }
+        Clock = noDelayClock }
 
 let private run fleet (line: string) = Run.withSetup (setupOf fleet) (List.ofArray (line.Split ' '))
-let private at fleet (node: Node) (line: string) = run fleet $"{line} --endpoints http://{node.Endpoint}"
-let private trusting (provider: Provider) = [ "--access.oidc-issuer"; provider.Url; "--access.oidc-client-id"; "regatta" ]
+let private runAt fleet (node: Node) (line: string) = run fleet $"{line} --endpoints http://{node.Endpoint}"
+let private oidcOptions (provider: Provider) = [ "--access.oidc-issuer"; provider.Url; "--access.oidc-client-id"; "regatta" ]
 
-let private ends code (text: string) (running: Task<Run.Result>) : Task =
+let private expectExit code (text: string) (running: Task<Run.Result>) : Task =
     task {
         let! result = running
         Expect.stringContains (result.Output + result.Errors) text "what the command prints"
@@ -32,71 +32,71 @@ let private ends code (text: string) (running: Task<Run.Result>) : Task =
 /// Shows whom a site without rules sees: it names the caller when it refuses this first rule.
 let private whoAmI = "access grant other * admin"
 
-let private isSeenAs (name: string) = ends ExitCode.Failed $"would lock {name} out"
+let private expectIdentity (name: string) = expectExit ExitCode.Failed $"would lock {name} out"
 
 let private withProvider brand name (body: Fleet -> Provider -> Task<unit>) =
-    drill name (fun fleet ->
+    onRealNodes name (fun fleet ->
         task {
             use provider = new Provider(brand)
             do! provider.Start()
             do! body fleet provider
         })
 
-let private signsIn brand options =
+let private signInTest brand options =
     withProvider brand $"signs in by email address, renews and signs out at an imitation of {brand}" (fun fleet provider ->
         task {
-            let! node = fleet.Leader(trusting provider @ [ "--access.oidc-name-claim"; "email" ] @ options)
-            do! at fleet node "login" |> ends 0 $"Open {provider.Url}/page"
+            let! node = fleet.Leader(oidcOptions provider @ [ "--access.oidc-name-claim"; "email" ] @ options)
+            do! runAt fleet node "login" |> expectExit 0 $"Open {provider.Url}/page"
             let file = fleet.Path "home/regatta/sign-ins.json"
             let saved = nonNull (JsonNode.Parse(File.ReadAllText file))
             let signIn = nonNull saved[0]
             signIn["id-token"] <- JsonValue.Create(provider.Sign [ "sub", "ann"; "exp", 1 ])
             signIn["renew-at"] <- JsonValue.Create DateTimeOffset.UnixEpoch
             File.WriteAllText(file, saved.ToJsonString())
-            do! at fleet node whoAmI |> isSeenAs "'oidc:ann@example.com'"
-            do! run fleet "login --logout" |> ends 0 "signed out"
+            do! runAt fleet node whoAmI |> expectIdentity "'oidc:ann@example.com'"
+            do! run fleet "login --logout" |> expectExit 0 "signed out"
             Expect.equal (List.ofSeq provider.Revoked) (if brand = Entra then [] else [ "ann" ]) "the revoked tokens"
         })
 
 let private otherServer =
     withProvider Entra "a server that names the same issuer gets only the token of an account that confirmed it" (fun fleet provider ->
         task {
-            let! own = fleet.Leader(trusting provider)
-            let! other = fleet.Leader(trusting provider)
+            let! trustingNode = fleet.Leader(oidcOptions provider)
+            let! other = fleet.Leader(oidcOptions provider)
 
             let login user node =
                 provider.User <- user
-                at fleet node "login"
+                runAt fleet node "login"
 
-            do! login (Some "admin") own |> ends 0 $"{own.Endpoint} (no TLS) will get your token"
-            do! login None other |> ends ExitCode.Failed "access_denied"
-            do! at fleet other whoAmI |> isSeenAs "you"
-            do! login (Some "guest") other |> ends 0 "oidc:guest"
-            do! at fleet own whoAmI |> isSeenAs "'oidc:admin'"
-            do! login (Some "admin") own |> ends 0 "oidc:admin"
-            do! at fleet other whoAmI |> isSeenAs "'oidc:guest'"
+            do! login (Some "admin") trustingNode |> expectExit 0 $"{trustingNode.Endpoint} (no TLS) will get your token"
+            do! login None other |> expectExit ExitCode.Failed "access_denied"
+            do! runAt fleet other whoAmI |> expectIdentity "you"
+            do! login (Some "guest") other |> expectExit 0 "oidc:guest"
+            do! runAt fleet trustingNode whoAmI |> expectIdentity "'oidc:admin'"
+            do! login (Some "admin") trustingNode |> expectExit 0 "oidc:admin"
+            do! runAt fleet other whoAmI |> expectIdentity "'oidc:guest'"
             let diff = $"diff --to-endpoints http://{other.Endpoint}"
-            do! at fleet own diff |> ends ExitCode.Usage "you have not signed in at"
-            do! login (Some "admin") other |> ends 0 "oidc:admin"
-            do! at fleet own diff |> ends 0 ""
+            do! runAt fleet trustingNode diff |> expectExit ExitCode.Usage "you have not signed in at"
+            do! login (Some "admin") other |> expectExit 0 "oidc:admin"
+            do! runAt fleet trustingNode diff |> expectExit 0 ""
         })
 
 let private withoutTls =
     withProvider Entra "a token is sent without TLS only to an endpoint that is written with http://" (fun fleet provider ->
         task {
-            let! node = fleet.Leader(trusting provider)
-            do! run fleet $"login --endpoints {node.Endpoint}" |> ends ExitCode.Usage "without TLS"
-            do! at fleet node "context set trial" |> ends 0 ""
-            do! run fleet "login" |> ends 0 "oidc:ann"
-            do! run fleet whoAmI |> isSeenAs "'oidc:ann'"
-            do! run fleet $"{whoAmI} --endpoints {node.Endpoint}" |> isSeenAs "you"
+            let! node = fleet.Leader(oidcOptions provider)
+            do! run fleet $"login --endpoints {node.Endpoint}" |> expectExit ExitCode.Usage "without TLS"
+            do! runAt fleet node "context set trial" |> expectExit 0 ""
+            do! run fleet "login" |> expectExit 0 "oidc:ann"
+            do! run fleet whoAmI |> expectIdentity "'oidc:ann'"
+            do! run fleet $"{whoAmI} --endpoints {node.Endpoint}" |> expectIdentity "you"
         })
 
 let private otherAuthority =
     testCase "a sign-in does not cover the same address under another CA" (fun () ->
-        let under ca = ClientOptions(Certificates = Regatta.Security.CertificateFiles(Authorities = ca))
-        let saved = SavedSignIn("issuer", "client", "", null, SavedSignIn.NodesOf(under "own.crt"), IdToken = "")
-        Expect.equal (List.map (under >> saved.Covers) [ "./own.crt"; "other.crt"; "" ]) [ true; false; false ] "covered")
+        let optionsWithCa ca = ClientOptions(Certificates = Regatta.Security.CertificateFiles(Authorities = ca))
+        let saved = SavedSignIn("issuer", "client", "", null, SavedSignIn.GetNodeIdentifiers(optionsWithCa "own.crt"), IdToken = "")
+        Expect.equal (List.map (optionsWithCa >> saved.IsValidFor) [ "./own.crt"; "other.crt"; "" ]) [ true; false; false ] "covered")
 
 let private programs =
     withProvider Entra "a job of an imitated GitHub Actions has the rights of its own namespace, and of no other" (fun fleet people ->
@@ -110,48 +110,48 @@ let private programs =
                 $"access.oidc-issuers:\n  ci: {{ issuer: '{github.Url}', client-id: regatta, groups-claim: repository_id }}"
             )
 
-            let! node = fleet.Leader(trusting people @ [ "--config"; config ])
+            let! node = fleet.Leader(oidcOptions people @ [ "--config"; config ])
             let job = "repo:acme/shop:ref:refs/heads/main"
 
             let by (issuer: Provider) (name: string) (line: string) =
                 let token = issuer.Sign [ "sub", name; "repository_id", "74" ]
-                at fleet node $"{line} --token {token}"
+                runAt fleet node $"{line} --token {token}"
 
-            let! lasting = node.Run "access token create root" |> output
-            let root (line: string) = at fleet node $"{line} --token {lasting}"
-            let unnamed = ends ExitCode.Failed "no access rule names you"
-            do! by github job whoAmI |> isSeenAs "you"
+            let! longLivedToken = node.Run "access token create root" |> output
+            let root (line: string) = runAt fleet node $"{line} --token {longLivedToken}"
+            let unnamed = expectExit ExitCode.Failed "no access rule names you"
+            do! by github job whoAmI |> expectIdentity "you"
 
             for rule in [ "root * admin"; "oidc:root * admin"; $"oidc.ci:{job} default write"; "* public read" ] do
-                do! root $"access grant {rule}" |> ends 0 ""
+                do! root $"access grant {rule}" |> expectExit 0 ""
 
-            do! by github job "kv put k v" |> ends 0 ""
+            do! by github job "kv put k v" |> expectExit 0 ""
             do! by github "root" "kv get k" |> unnamed
-            do! by people job "kv put k v" |> ends ExitCode.Failed "may not"
-            do! root "access revoke * public" |> ends 0 ""
+            do! by people job "kv put k v" |> expectExit ExitCode.Failed "may not"
+            do! root "access revoke * public" |> expectExit 0 ""
             do! by people "nobody" "table list" |> unnamed
-            do! root "access grant group:oidc.ci:74 default read" |> ends 0 ""
-            do! by github "root" "kv get k" |> ends 0 "v"
-            do! root $"access token create oidc.ci:{job}" |> ends ExitCode.Failed "reserved for sign-in"
-            do! root "access grant group:oidc.ci:74 * follow" |> ends ExitCode.Failed "rights of sites"
-            do! root "access grant oidc.ci:deploy * admin" |> ends 0 ""
-            do! by github "deploy" "access revoke root *" |> ends ExitCode.Failed "could lock all administrators out"
+            do! root "access grant group:oidc.ci:74 default read" |> expectExit 0 ""
+            do! by github "root" "kv get k" |> expectExit 0 "v"
+            do! root $"access token create oidc.ci:{job}" |> expectExit ExitCode.Failed "reserved for sign-in"
+            do! root "access grant group:oidc.ci:74 * follow" |> expectExit ExitCode.Failed "rights of sites"
+            do! root "access grant oidc.ci:deploy * admin" |> expectExit 0 ""
+            do! by github "deploy" "access revoke root *" |> expectExit ExitCode.Failed "could lock all administrators out"
 
             do! node.Stop()
             do! github.Stop()
             File.WriteAllText(Path.Combine(node.Data, "issuer-ci.json"), "damaged")
             do! node.Start()
-            do! by github job "kv put k v" |> ends 0 ""
+            do! by github job "kv put k v" |> expectExit 0 ""
         })
 
 let private expiry =
     withProvider Entra "a watch ends when its ID token expires" (fun fleet provider ->
         task {
-            let! node = fleet.Leader(trusting provider)
-            let lasting = provider.Sign [ "sub", "ann" ]
-            do! node.Run $"access grant oidc:ann * admin --token {lasting}" |> succeeds
-            let brief = provider.Sign [ "sub", "ann"; "exp", DateTimeOffset.UtcNow.AddSeconds(5.).ToUnixTimeSeconds() ]
-            let watching = node.Run $"kv watch k --token {brief}"
+            let! node = fleet.Leader(oidcOptions provider)
+            let longLivedToken = provider.Sign [ "sub", "ann" ]
+            do! node.Run $"access grant oidc:ann * admin --token {longLivedToken}" |> succeeds
+            let shortLivedToken = provider.Sign [ "sub", "ann"; "exp", DateTimeOffset.UtcNow.AddSeconds(5.).ToUnixTimeSeconds() ]
+            let watching = node.Run $"kv watch k --token {shortLivedToken}"
             do! until "the watch has ended" (fun () -> Task.FromResult watching.IsCompleted)
             let! ended = watching
             Expect.stringContains ended.Errors "has expired" "the end of the watch"
@@ -159,15 +159,15 @@ let private expiry =
 
 let private rotation =
     testCase "--token-file follows an ID token that is replaced, and keeps the last one while the file has none" (fun () ->
-        use scratch = new Regatta.Testing.Nodes.Scratch()
-        let file, clock = scratch.Sub "token", FakeTimeProvider()
+        use scratch = new Regatta.Testing.Nodes.TempDirectory()
+        let file, clock = scratch.PathOf "token", FakeTimeProvider()
         File.WriteAllText(file, "a.b.first")
 
         let common =
-            Regatta.Cli.Commands.CommonOptions(Run.context { Run.plain with Clock = clock } Stream.Null (new StringWriter()))
+            Regatta.Cli.Commands.CommonCliOptions(Run.context { Run.defaultSetup with Clock = clock } Stream.Null (new StringWriter()))
 
-        let parsed = common.Connected(CommandLine.Command "any").Parse [| "--token-file"; file |]
-        let source = nonNull (common.Connection parsed).TokenSource
+        let parsed = common.WithClientOptions(CommandLine.Command "any").Parse [| "--token-file"; file |]
+        let source = nonNull (common.GetClientOptions parsed).TokenSource
 
         for content in [ Some "a.b.second\n"; Some "a."; None ] do
             if content.IsSome then File.WriteAllText(file, content.Value) else File.Delete file
@@ -177,9 +177,9 @@ let private rotation =
 let tests =
     testList
         "login"
-        [ signsIn Keycloak [ "--access.oidc-scopes"; "email" ]
-          signsIn Google [ "--access.oidc-public-secret"; "published" ]
-          signsIn Entra []
+        [ signInTest Keycloak [ "--access.oidc-scopes"; "email" ]
+          signInTest Google [ "--access.oidc-public-secret"; "published" ]
+          signInTest Entra []
           otherServer
           withoutTls
           otherAuthority

@@ -12,10 +12,10 @@ open Regatta.Cli.Running
 open Regatta.Testing
 
 /// Time limit for everything that should happen at once.
-let patience = TimeSpan.FromSeconds 60.
+let timeout = TimeSpan.FromSeconds 60.
 
 /// Standard output that signals when the line `ready` was written.
-type private Announcement() =
+type private ReadySignalOutput() =
     inherit MemoryStream()
     let ready = TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously)
     member _.Ready = ready.Task
@@ -29,9 +29,9 @@ type private Announcement() =
         ValueTask.CompletedTask
 
 [<NoEquality; NoComparison>]
-type Running =
+type RunningCommand =
     {
-        Announced: string
+        StartupOutput: string
         Site: FakeSite.Site
         Rest: string
         /// Interrupts it, as Ctrl-C does; its exit code and what it wrote to standard error.
@@ -40,24 +40,24 @@ type Running =
 
 let launchWith (setup: Run.Setup) (arguments: string list) =
     task {
-        let output = new Announcement()
+        let output = new ReadySignalOutput()
         let errors = new StringWriter()
         let interrupt = new CancellationTokenSource()
         let running = CommandLine.RunAsync(Array.ofList arguments, Run.context setup output errors, interrupt.Token)
-        let! first = Task.WhenAny(running :> Task, output.Ready :> Task).WaitAsync patience
+        let! first = Task.WhenAny(running :> Task, output.Ready :> Task).WaitAsync timeout
 
         if obj.ReferenceEquals(first, running) then failtestf "it ended instead of getting ready: %s" (errors.ToString())
 
         let! announced = output.Ready
-        let found (pattern: string) = Regex.Match(announced, pattern, RegexOptions.Multiline).Groups[1].Value
+        let capture (pattern: string) = Regex.Match(announced, pattern, RegexOptions.Multiline).Groups[1].Value
 
         return
-            { Announced = announced
+            { StartupOutput = announced
               Site =
                 { State = FakeSite.State()
-                  Endpoint = found @"^clients: (?<1>.*)$|(?<1>\S+:\d+) +http://"
+                  Endpoint = capture @"^clients: (?<1>.*)$|(?<1>\S+:\d+) +http://"
                   Stop = fun () -> Task.CompletedTask }
-              Rest = found @"(https?://[^\s/]+)"
+              Rest = capture @"(https?://[^\s/]+)"
               Stop =
                 fun () ->
                     task {
@@ -68,15 +68,16 @@ let launchWith (setup: Run.Setup) (arguments: string list) =
     }
 
 /// The client addresses in the summary of `regatta dev`, node by node.
-let endpoints (dev: Running) = [ for found in Regex.Matches(dev.Announced, @"(\S+) +http://") -> found.Groups[1].Value ]
+let endpoints (dev: RunningCommand) =
+    [ for regexMatch in Regex.Matches(dev.StartupOutput, @"(\S+) +http://") -> regexMatch.Groups[1].Value ]
 
-let etcdEndpoint (dev: Running) = Regex.Match(dev.Announced, @"http://\S+ +(\S+)").Groups[1].Value
+let etcdEndpoint (dev: RunningCommand) = Regex.Match(dev.StartupOutput, @"http://\S+ +(\S+)").Groups[1].Value
 
-let launch environment arguments = launchWith { Run.plain with Environment = environment } arguments
+let launch environment arguments = launchWith { Run.defaultSetup with Environment = environment } arguments
 
 let dev (directory: string) = launch [] [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
 
-let inDirectory (body: string -> Task<unit>) =
+let withTempDirectory (body: string -> Task<unit>) =
     task {
         let directory = Directory.CreateTempSubdirectory "regatta-cli-"
 
@@ -99,12 +100,15 @@ let expectOutput (expected: string list) result = CommandOutput.expectOutput (Co
 
 /// Runs commands with a real node: the function gets more variables, and the arguments.
 let withNode (body: ((string * string) list -> string list -> Task<Run.Result>) -> Task<unit>) =
-    inDirectory (fun directory ->
+    withTempDirectory (fun directory ->
         task {
             let! node = dev (Path.Combine(directory, "data"))
 
-            let regatta more arguments =
-                Run.withSetup { Run.plain with Environment = ("REGATTA_ENDPOINTS", node.Site.Endpoint) :: more } arguments
+            let regatta extraVariables arguments =
+                Run.withSetup
+                    { Run.defaultSetup with
+                        Environment = ("REGATTA_ENDPOINTS", node.Site.Endpoint) :: extraVariables }
+                    arguments
 
             use _ =
                 { new IAsyncDisposable with
@@ -114,7 +118,7 @@ let withNode (body: ((string * string) list -> string list -> Task<Run.Result>) 
         })
 
 /// What a command that must succeed has printed.
-let ok (running: Task<Run.Result>) =
+let outputOf (running: Task<Run.Result>) =
     task {
         let! result = running
         Expect.equal (result.Code, CommandOutput.withoutPlan result.Errors) (ExitCode.Ok, "") "it succeeds"
@@ -123,6 +127,6 @@ let ok (running: Task<Run.Result>) =
 
 let rows (running: Task<Run.Result>) =
     task {
-        let! output = ok running
+        let! output = outputOf running
         return [ for line in output.Split('\n', StringSplitOptions.RemoveEmptyEntries) -> List.ofArray (line.Split '\t') ]
     }

@@ -11,7 +11,7 @@ open Regatta.Testing.Nodes
 /// the guide's settings.
 type Nginx(rest: string) =
     do Machine.needsCommand "a proxy in front of a node" "nginx"
-    let scratch = new Scratch()
+    let scratch = new TempDirectory()
     let ports = Ports.Take()
     let guide = File.ReadAllText(Path.Join(Build.repository, "docs/how-to/proxy.md"))
     let listen = $"listen 127.0.0.1:{ports.Base}; location /untuned/ {{ proxy_pass http://regatta/; }}"
@@ -27,12 +27,12 @@ type Nginx(rest: string) =
           "}" ]
 
     do File.WriteAllLines(file "nginx.conf", configuration)
-    let nginx = new Background("nginx", [ "-p"; scratch.Path; "-c"; "nginx.conf"; "-e"; "stderr" ])
+    let nginx = new BackgroundProcess("nginx", [ "-p"; scratch.Path; "-c"; "nginx.conf"; "-e"; "stderr" ])
     // nginx writes the file after it has opened its ports.
-    do Workspace.wait (nginx.Until("the start of nginx", fun () -> File.Exists(file "pid")))
+    do Workspace.wait (nginx.WaitUntil("the start of nginx", fun () -> File.Exists(file "pid")))
 
-    member _.Guided = $"http://127.0.0.1:{ports.Base}/regatta"
-    member _.Untuned = $"http://127.0.0.1:{ports.Base}/untuned"
+    member _.GuideUrl = $"http://127.0.0.1:{ports.Base}/regatta"
+    member _.UntunedUrl = $"http://127.0.0.1:{ports.Base}/untuned"
 
     interface IDisposable with
         member _.Dispose() =

@@ -24,7 +24,7 @@ type Setup =
       Clock: TimeProvider
       Interrupted: CancellationToken }
 
-let plain =
+let defaultSetup =
     { Environment = []
       Input = [||]
       InputIsTerminal = false
@@ -50,7 +50,7 @@ let contextWith (input: Stream) (setup: Setup) (output: Stream) (errors: TextWri
         InputIsTerminal = setup.InputIsTerminal,
         Output = output,
         OutputIsTerminal = setup.Terminal,
-        Error = errors,
+        StandardError = errors,
         ErrorIsTerminal = setup.Terminal,
         Clock = setup.Clock,
         Environment = environment
@@ -67,10 +67,10 @@ let withSetup (setup: Setup) (arguments: string list) =
         return { Code = code; Bytes = output.ToArray(); Errors = errors.ToString() }
     }
 
-let regatta arguments = withSetup plain arguments
+let regatta arguments = withSetup defaultSetup arguments
 
 /// A command that works on a site.
-let at (site: FakeSite.Site) arguments = withSetup { plain with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] } arguments
+let at (site: FakeSite.Site) arguments = withSetup { defaultSetup with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] } arguments
 
 let atWithInput (site: FakeSite.Site) (input: byte array) arguments =
-    withSetup { plain with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]; Input = input } arguments
+    withSetup { defaultSetup with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]; Input = input } arguments

@@ -11,14 +11,14 @@ open Regatta.Cli.Running
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let wait (running: Task<'a>) = running.WaitAsync(Launched.patience).GetAwaiter().GetResult()
+let wait (running: Task<'a>) = running.WaitAsync(Launched.timeout).GetAwaiter().GetResult()
 
 /// Standard input of a user who answers after something else has happened.
-type private SlowUser(meanwhile: unit -> unit, answer: string) =
+type private DelayedInput(beforeAnswer: unit -> unit, answer: string) =
     inherit MemoryStream(Bytes.ofText $"{answer}\n")
 
     override _.ReadAsync(buffer: Memory<byte>, token: CancellationToken) =
-        meanwhile ()
+        beforeAnswer ()
         base.ReadAsync(buffer, token)
 
 /// Runs command lines against one node. Words are separated by spaces, and `~` is the scratch directory.
@@ -26,7 +26,7 @@ type Shell(root: string, endpoint: string) =
     member _.Endpoint = endpoint
     /// The URL of the node's HTTP port.
     member val Rest = "" with get, set
-    member _.Setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", endpoint ] }
+    member _.Setup = { Run.defaultSetup with Environment = [ "REGATTA_ENDPOINTS", endpoint ] }
     member _.Path(relative: string) = Path.Join(root, relative)
 
     member _.Words(line: string) =
@@ -43,15 +43,15 @@ type Shell(root: string, endpoint: string) =
 
     member shell.Do(line: string) = shell.Output(ExitCode.Ok, line) |> ignore
 
-    member shell.Fails(code: int, line: string, reason: string) =
+    member shell.ExpectFailure(code: int, line: string, reason: string) =
         let result = shell.Run line
         Expect.stringContains result.Errors reason line
         Expect.equal result.Code code line
 
-    /// Runs `meanwhile` between a command's plan and its confirmation. Returns the exit code and standard error.
-    member shell.Confirm(line: string, meanwhile: unit -> unit, ?answer: string) =
+    /// Runs `beforeAnswer` between a command's plan and its confirmation. Returns the exit code and standard error.
+    member shell.Confirm(line: string, beforeAnswer: unit -> unit, ?answer: string) =
         use errors = new StringWriter()
-        use input = new SlowUser(meanwhile, defaultArg answer "yes")
+        use input = new DelayedInput(beforeAnswer, defaultArg answer "yes")
         let context = Run.contextWith input { shell.Setup with InputIsTerminal = true } Stream.Null errors
         let code = wait (CommandLine.RunAsync(Array.ofList (shell.Words line), context, CancellationToken.None))
         code, errors.ToString()
@@ -83,7 +83,7 @@ type Shell(root: string, endpoint: string) =
 /// Starts nodes together. Returns a shell for each.
 let startShells (fleet: Fleet) (nodes: Node list) =
     nodes |> List.iter _.Launch([ "--log-level"; "ERROR" ])
-    nodes |> List.iter (fun node -> wait (node.Ready()))
+    nodes |> List.iter (fun node -> wait (node.WaitForReady()))
     let root = Directory.CreateDirectory(fleet.Path "home").FullName
     [ for node in nodes -> Shell(root, node.Endpoint, Rest = node.Rest) ]
 

@@ -11,7 +11,7 @@ open Regatta.Protocol.Mvcc
 open Regatta.Testing
 
 let private bytes (text: string) = ByteString.CopyFromUtf8 text
-let private parse (text: string) = TxnText.Parse(text, "t")
+let private parse (text: string) = TxnParser.Parse(text, "t")
 
 let private lines (lines: string list) = parse (String.concat "\n" lines)
 
@@ -168,10 +168,10 @@ let private quoting =
     Property.test
         "Quoted text can represent any key and value"
         1000
-        (FsCheck.FSharp.Gen.zip Bytes.nasty Bytes.nasty)
+        (FsCheck.FSharp.Gen.zip Bytes.trickyBytes Bytes.trickyBytes)
         (fun _ -> Seq.empty)
         (fun (key, value) ->
-            let quoted (bytes: byte array) = "\"" + EscapedText.Of(ReadOnlySpan bytes).Replace("\"", "\\\"") + "\""
+            let quoted (bytes: byte array) = "\"" + ByteEscaping.Escape(ReadOnlySpan bytes).Replace("\"", "\\\"") + "\""
             let operation = operationOf $"put {quoted key} {quoted value}"
             Expect.equal (operation.RequestPut.Key.ToByteArray()) key "key"
             Expect.equal (operation.RequestPut.Value.ToByteArray()) value "value"

@@ -10,7 +10,7 @@ open Regatta.Testing.Sites
 
 /// Installs Playwright and one more package.
 let private install directory package =
-    Machine.must "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory; "playwright-core@1.66.1"; package ]
+    Machine.runOrFail "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory; "playwright-core@1.66.1"; package ]
     |> ignore
 
 let all =
@@ -37,7 +37,7 @@ let all =
                       uses [ "releases"; "fleet" ] leader.Rest
                       // Under a sub-path.
                       use nginx = new Proxy.Nginx(follower.Rest)
-                      uses [ "browse"; "edit"; "formats"; "log"; "overview" ] nginx.Guided
+                      uses [ "browse"; "edit"; "formats"; "log"; "overview" ] nginx.GuideUrl
                       do! leader.Stop()
 
                       // Meanwhile the leader site's last report grows old.
@@ -65,20 +65,20 @@ let all =
               for program in [ "chromium"; "npm"; "curl" ] do
                   Machine.needsCommand "sign-in in a browser" program
 
-              use scratch = new Scratch()
+              use scratch = new TempDirectory()
               install scratch.Path "oidc-provider@9.16.1"
 
               for file in
                   [ "tests/Regatta.Cli.Tests/WebConsole/sign-in.mjs"; "docs/how-to/sign-in.md"; "docs/examples/sign-in/provider.mjs" ] do
-                  File.Copy(Path.Combine(Build.repository, file), scratch.Sub(FileInfo(file).Name))
+                  File.Copy(Path.Combine(Build.repository, file), scratch.PathOf(FileInfo(file).Name))
 
               use eu = Ports.Take()
               use us = Ports.Take()
               use issuer = Ports.Take()
-              let arguments = [ scratch.Sub "sign-in.mjs"; Build.regatta; string eu.Base; string us.Base; string issuer.Base ]
+              let arguments = [ scratch.PathOf "sign-in.mjs"; Build.regatta; string eu.Base; string us.Base; string issuer.Base ]
               let result = Machine.run (TimeSpan.FromMinutes 10.0) "node" arguments
               Expect.equal result.ExitCode 0 result.Error)
 
           testCase "the committed bundle of the editor is what its build script produces" (fun () ->
               Machine.needsCommand "the bundle of the console's editor" "npm"
-              Machine.must (Path.Combine(Build.repository, "src/Regatta.WebConsole/editor/build")) [ "--check" ] |> ignore) ]
+              Machine.runOrFail (Path.Combine(Build.repository, "src/Regatta.WebConsole/editor/build")) [ "--check" ] |> ignore) ]

@@ -18,36 +18,36 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private patience = TimeSpan.FromSeconds 60.
+let private timeout = TimeSpan.FromSeconds 60.
 
-let private client (ports: Ports) = new Client(ports.Clients, Launch.table, patience)
+let private client (ports: Ports) = new Client(ports.Clients, Launch.table, timeout)
 
-let private load (ports: Ports) (copy: string | null) (more: RegattaConfigurationOptions -> unit) =
+let private load (ports: Ports) (copy: string | null) (configure: RegattaConfigurationOptions -> unit) =
     ConfigurationBuilder()
         .AddRegatta(fun options ->
             options.Client <- ClientOptions.Of $"127.0.0.1:{ports.Clients}"
             options.Prefix <- "shop/"
             options.CopyFile <- copy
-            options.StartTimeout <- patience
-            more options)
+            options.StartTimeout <- timeout
+            configure options)
         .Build()
 
 /// Waits for a reload after which a setting has this value.
-let private becomes (configuration: IConfigurationRoot) (name: string) (value: string | null) =
+let private waitForSetting (configuration: IConfigurationRoot) (name: string) (value: string | null) =
     task {
-        let isSo () = configuration[name] = value
+        let condition () = configuration[name] = value
         let reached = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
-        let check () = if isSo () then reached.TrySetResult() |> ignore
+        let check () = if condition () then reached.TrySetResult() |> ignore
         use _ = ChangeToken.OnChange((fun () -> configuration.GetReloadToken()), check)
         check ()
-        do! reached.Task.WaitAsync patience
+        do! reached.Task.WaitAsync timeout
     }
 
 let private status (configuration: IConfigurationRoot) = Seq.exactlyOne (configuration.GetRegattaStatus())
 
 /// Waits for it.
-let private problemOf configuration =
-    Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
+let private waitForProblem configuration =
+    Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), timeout)) "there is a problem"
     nonNull (status configuration).Problem
 
 let private follows =
@@ -61,20 +61,20 @@ let private follows =
             let! _ = client.Put("shop/Logging/Level", "Debug")
             let! _ = client.Put("shopping", "not ours")
             let configuration = load follower.Ports copy ignore
-            do! becomes configuration "Logging:Level" "Debug"
+            do! waitForSetting configuration "Logging:Level" "Debug"
             Expect.equal configuration["greeting"] "hello" "names have no case"
 
             Expect.equal (configuration.AsEnumerable() |> Seq.filter (fun pair -> not (isNull pair.Value)) |> Seq.length) 2 "nothing else"
 
             let! _ = client.Put("shop/Greeting", "good evening")
-            do! becomes configuration "Greeting" "good evening"
+            do! waitForSetting configuration "Greeting" "good evening"
             let! _ = client.Delete "shop/Logging/Level"
-            do! becomes configuration "Logging:Level" null
+            do! waitForSetting configuration "Logging:Level" null
             Expect.equal (status configuration).Problem null "no problem"
             (configuration :?> IDisposable).Dispose()
 
             // The follower site learns its age from the leader site: this read waits for that.
-            use atFollower = new Client(follower.Ports.Clients, Launch.table, patience)
+            use atFollower = new Client(follower.Ports.Clients, Launch.table, timeout)
 
             let bounded =
                 RangeRequest(
@@ -112,7 +112,7 @@ let private follows =
         })
 
 let private mistakes =
-    drill "settings go on after a value that the application refuses, and keys of the same name do not hide each other" (fun fleet ->
+    onRealNodes "settings go on after a value that the application refuses, and keys of the same name do not hide each other" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let ports = node.Ports
@@ -125,17 +125,17 @@ let private mistakes =
                 ChangeToken.OnChange((fun () -> configuration.GetReloadToken()), fun () -> int (nonNull configuration["port"]) |> ignore)
 
             let! _ = client.Put("shop/port", "eighty")
-            Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), patience)) "there is a problem"
+            Expect.isTrue (SpinWait.SpinUntil((fun () -> not (isNull (status configuration).Problem)), timeout)) "there is a problem"
             Expect.stringContains (nonNull (status configuration).Problem) "'eighty'" "it names the value"
             Expect.equal configuration["port"] "80" "the last good value is back"
             let! _ = client.Put("shop/port", "81")
-            do! becomes configuration "port" "81"
+            do! waitForSetting configuration "port" "81"
             Expect.equal (status configuration).Problem null "it was corrected"
 
             let! _ = client.Put("shop/PORT", "82")
             let! _ = client.Delete "shop/PORT"
             let! _ = client.Put("shop/done", "yes")
-            do! becomes configuration "done" "yes"
+            do! waitForSetting configuration "done" "yes"
             Expect.equal configuration["port"] "81" "as after a restart"
         })
 
@@ -154,10 +154,10 @@ let private certificates =
                 options.IsOptional <- true)
 
         use _ = configuration :?> IDisposable
-        Expect.stringContains (problemOf configuration) "/nowhere/ca.crt" "it names the file")
+        Expect.stringContains (waitForProblem configuration) "/nowhere/ca.crt" "it names the file")
 
 let private starts =
-    drill "without a copy an application waits for a site, or starts without settings if it may" (fun fleet ->
+    onRealNodes "without a copy an application waits for a site, or starts without settings if it may" (fun fleet ->
         task {
             let node = fleet.LeaderSite(1, []).Head
             let ports = node.Ports
@@ -180,11 +180,11 @@ let private starts =
                     options.IsOptional <- true)
 
             Expect.equal configuration["Greeting"] null "not yet"
-            Expect.stringContains (problemOf configuration) "no node answers at 127.0.0.1:" "why"
+            Expect.stringContains (waitForProblem configuration) "no node answers at 127.0.0.1:" "why"
             do! node.Start()
             use client = client ports
             let! _ = client.Put("shop/Greeting", "late")
-            do! becomes configuration "Greeting" "late"
+            do! waitForSetting configuration "Greeting" "late"
             (configuration :?> IDisposable).Dispose()
         })
 

@@ -19,7 +19,7 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private patience = TimeSpan.FromSeconds 60.
+let private timeout = TimeSpan.FromSeconds 60.
 
 type Limits() =
     [<Range(1, 100)>]
@@ -38,7 +38,7 @@ type Checkout() =
 /// Collects what is logged about settings.
 type private Log() =
     let lines = Channel.CreateUnbounded<string>()
-    member _.Next() = lines.Reader.ReadAsync().AsTask().WaitAsync patience
+    member _.Next() = lines.Reader.ReadAsync().AsTask().WaitAsync timeout
 
     interface ILoggerProvider with
         member _.Dispose() = ()
@@ -65,10 +65,10 @@ let private start (ports: Ports) (copy: string) (log: Log) =
     builder.Services.AddOptions<Checkout>().BindConfiguration "Checkout" |> ignore
 
     builder.AddRegattaSettings(fun options ->
-        options.Client <- ClientOptions(Endpoints = [ Endpoint("127.0.0.1", ports.Clients) ], Timeout = patience)
+        options.Client <- ClientOptions(Endpoints = [ Endpoint("127.0.0.1", ports.Clients) ], Timeout = timeout)
         options.Prefix <- "shop/"
         options.CopyFile <- copy
-        options.StartTimeout <- patience
+        options.StartTimeout <- timeout
         options.ValidateWith refuseFourteen
         options.Validate<Checkout>("Checkout", fun checkout -> if checkout.Limits.Items = 13 then "unlucky" else null))
     |> ignore
@@ -92,7 +92,7 @@ let tests =
         withFleet InProcess (fun fleet ->
             task {
                 let! node = fleet.Leader()
-                use client = new Client(node.Ports.Clients, Launch.table, patience)
+                use client = new Client(node.Ports.Clients, Launch.table, timeout)
                 let! _ = client.Put("shop/appsettings.json", """{"Greeting": "hi", "Checkout": {"Limits": {"Items": 2}}}""")
                 let! _ = client.Put("shop/Checkout", """{"Limits": {"Items": 5, "Regions": ["eu", "us"]}}""")
                 let! _ = client.Put("shop/Checkout/Limits/Regions/1", "asia")

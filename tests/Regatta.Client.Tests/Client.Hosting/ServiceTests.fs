@@ -23,7 +23,7 @@ let private withServices (body: ServiceProvider -> NodeProcess -> Task<unit>) =
             let! node = fleet.Leader()
             let services = ServiceCollection()
             services.AddLogging() |> ignore
-            services.AddRegatta(Patient.options $"127.0.0.1:{node.Ports.Clients}") |> ignore
+            services.AddRegatta(LongTimeouts.options $"127.0.0.1:{node.Ports.Clients}") |> ignore
             services.AddHealthChecks().AddRegatta() |> ignore
             use provider = services.BuildServiceProvider()
             do! body provider node.Process
@@ -51,10 +51,10 @@ let private tables =
                 let! juice = table.GetAsync "price/juice"
                 Expect.equal ((nonNull juice).Json<Price>()) { Name = "juice"; Cents = 250 } "an object"
                 let all = Collections.Generic.List<string>()
-                let listed = table.ListAsync("price/").GetAsyncEnumerator()
+                let listing = table.ListAsync("price/").GetAsyncEnumerator()
 
-                while! listed.MoveNextAsync() do
-                    all.Add listed.Current.Key
+                while! listing.MoveNextAsync() do
+                    all.Add listing.Current.Key
 
                 Expect.equal (List.ofSeq all) [ "price/coffee"; "price/juice"; "price/tea" ] "in their order"
                 let! isDeleted = table.DeleteAsync "price/juice"
@@ -74,23 +74,23 @@ let private locks =
         withServices (fun provider node ->
             task {
                 let first = provider.GetRequiredService<IDistributedLockProvider>().CreateLock "stocktaking"
-                let! held = first.AcquireAsync()
+                let! heldLock = first.AcquireAsync()
                 let! other = first.TryAcquireAsync()
                 Expect.isNull other "it is held"
-                Expect.isFalse held.HandleLostToken.IsCancellationRequested "not lost"
+                Expect.isFalse heldLock.HandleLostToken.IsCancellationRequested "not lost"
                 let waiting = first.AcquireAsync().AsTask()
-                do! held.DisposeAsync()
+                do! heldLock.DisposeAsync()
                 let! next = waiting
                 next.Dispose()
                 use again = first.Acquire()
                 Expect.isFalse again.HandleLostToken.IsCancellationRequested "the calls that block work, too"
 
                 let health = provider.GetRequiredService<HealthCheckService>()
-                let! well = health.CheckHealthAsync()
-                Expect.equal well.Status HealthStatus.Healthy "a node answers"
+                let! healthy = health.CheckHealthAsync()
+                Expect.equal healthy.Status HealthStatus.Healthy "a node answers"
                 do! node.Kill()
-                let! ill = health.CheckHealthAsync()
-                Expect.equal ill.Status HealthStatus.Unhealthy "none does"
+                let! unhealthy = health.CheckHealthAsync()
+                Expect.equal unhealthy.Status HealthStatus.Unhealthy "none does"
             }))
 
 let tests = testList "services" [ tables; locks ]

@@ -17,7 +17,7 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private patience = TimeSpan.FromMinutes 5.
+let private timeout = TimeSpan.FromMinutes 5.
 let private sample name = Path.Combine(Build.repository, "docs/examples", name)
 
 let private stock =
@@ -25,12 +25,12 @@ let private stock =
         withFleet InProcess (fun fleet ->
             task {
                 let! node = fleet.Leader()
-                use client = new Client(node.Ports.Clients, Launch.table, patience)
+                use client = new Client(node.Ports.Clients, Launch.table, timeout)
 
                 let sell options =
                     let sold =
                         Machine.run
-                            patience
+                            timeout
                             "dotnet"
                             ([ "run"; "-c"; "Release" ] @ options @ [ sample "stock.cs"; "--"; $"127.0.0.1:{node.Ports.Clients}"; "tea" ])
 
@@ -65,17 +65,17 @@ type private Collector(application: WebApplication, received: ConcurrentQueue<st
         }
 
     /// Waits for a message with these names.
-    member _.Gets(path: string, names: string list) =
+    member _.WaitForMessage(path: string, names: string list) =
         task {
-            let isThere () =
+            let hasArrived () =
                 received
                 |> Seq.exists (fun (at, body) ->
                     at = path && List.forall (fun (name: string) -> body.Contains(name, StringComparison.Ordinal)) names)
 
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
 
-            while not (isThere ()) do
-                if since.Elapsed > patience then failtest $"no message at {path} has %A{names}"
+            while not (hasArrived ()) do
+                if stopwatch.Elapsed > timeout then failtest $"no message at {path} has %A{names}"
                 do! Task.Delay(TimeSpan.FromMilliseconds 50., TimeProvider.System)
         }
 
@@ -115,7 +115,7 @@ let private prices =
                 use http = new HttpClient()
 
                 try
-                    let since = Stopwatch.StartNew()
+                    let stopwatch = Stopwatch.StartNew()
                     let mutable health = ""
 
                     while health <> "Healthy" do
@@ -123,7 +123,7 @@ let private prices =
                             let! printed = printed
                             failtest $"the sample has ended: {printed}"
 
-                        if since.Elapsed > patience then failtest "the sample is not healthy"
+                        if stopwatch.Elapsed > timeout then failtest "the sample is not healthy"
 
                         try
                             let! answer = http.GetStringAsync $"{url}/health"
@@ -137,8 +137,8 @@ let private prices =
                     Expect.equal price "3" "its price"
                     let! unknown = http.GetAsync $"{url}/coffee"
                     Expect.equal unknown.StatusCode HttpStatusCode.NotFound "no price"
-                    do! collector.Gets("/v1/traces", [ "Regatta.Client"; "KV.Put default"; "server.address" ])
-                    do! collector.Gets("/v1/metrics", [ "Regatta.Client"; "db.client.operation.duration"; "KV.Range" ])
+                    do! collector.WaitForMessage("/v1/traces", [ "Regatta.Client"; "KV.Put default"; "server.address" ])
+                    do! collector.WaitForMessage("/v1/metrics", [ "Regatta.Client"; "db.client.operation.duration"; "KV.Range" ])
                 finally
                     application.Kill(entireProcessTree = true)
             }))

@@ -9,7 +9,7 @@ let toText (bytes: byte array) = Encoding.UTF8.GetString bytes
 
 /// Texts that often break printers and parsers: quotes, escapes, control characters, line ends, truncated and overlong UTF-8, encoded
 /// surrogates, Unicode line separators, direction overrides, characters beyond the BMP, the byte order mark.
-let private pieces =
+let private trickyFragments =
     [ ofText "a"
       ofText "key/1"
       ofText "\""
@@ -44,8 +44,8 @@ let private pieces =
       ofText "\u00e9"
       ofText "\U0001F600" ]
 
-let nasty: Gen<byte array> =
-    Gen.oneof [ Gen.listOf (Gen.elements pieces) |> Gen.map Array.concat; Gen.arrayOf (Gen.choose (0, 255) |> Gen.map byte) ]
+let trickyBytes: Gen<byte array> =
+    Gen.oneof [ Gen.listOf (Gen.elements trickyFragments) |> Gen.map Array.concat; Gen.arrayOf (Gen.choose (0, 255) |> Gen.map byte) ]
 
 let shrink (bytes: byte array) : byte array seq =
     seq {

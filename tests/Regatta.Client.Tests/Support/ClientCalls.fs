@@ -14,7 +14,7 @@ let private endpointOf (text: string) =
     let mutable error = null
     if Endpoint.TryParse(text, &endpoint, &error) then nonNull endpoint else failtestf "%s is no endpoint" text
 
-let connectIn (session: Session | null) (timeout: TimeSpan) (endpoints: string list) =
+let connectWithSession (session: Session | null) (timeout: TimeSpan) (endpoints: string list) =
     new RegattaClient(
         ClientOptions(
             Endpoints = [| for text in endpoints -> endpointOf text |],
@@ -25,17 +25,17 @@ let connectIn (session: Session | null) (timeout: TimeSpan) (endpoints: string l
         )
     )
 
-let connect = connectIn null
+let connect = connectWithSession null
 
-let patient = TimeSpan.FromSeconds 30.0
-let impatient = TimeSpan.FromMilliseconds 300.0
+let longTimeout = TimeSpan.FromSeconds 30.0
+let shortTimeout = TimeSpan.FromMilliseconds 300.0
 let table = ByteString.CopyFromUtf8 "default"
 let bytes (text: string) = ByteString.CopyFromUtf8 text
 let get key = RangeRequest(Table = table, Key = bytes key)
 let put key value = PutRequest(Table = table, Key = bytes key, Value = bytes value)
-let none = CancellationToken.None
+let noCancellation = CancellationToken.None
 
-let failure (call: Task<'a>) =
+let catchFailure (call: Task<'a>) =
     task {
         try
             let! _ = call

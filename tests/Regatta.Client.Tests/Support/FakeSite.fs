@@ -22,7 +22,7 @@ open Regatta.Protocol.Mvcc
 open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 
-let private byBytes =
+let private byteComparer =
     { new IComparer<byte array> with
         member _.Compare(a, b) = a.AsSpan().SequenceCompareTo(b.AsSpan()) }
 
@@ -31,7 +31,7 @@ type Fault = string -> byte array -> Task
 
 type State() =
     let mutable revision = 0L
-    member val Keys = SortedDictionary<byte array, KeyValue>(byBytes) with get
+    member val Keys = SortedDictionary<byte array, KeyValue>(byteComparer) with get
     member val Fault: Fault = (fun _ _ -> Task.CompletedTask) with get, set
     /// Names of the calls that arrived, in order.
     member val Calls = System.Collections.Concurrent.ConcurrentQueue<string>() with get
@@ -40,9 +40,9 @@ type State() =
     /// The session token of each call that had one, in order.
     member val Sessions = System.Collections.Concurrent.ConcurrentQueue<string>() with get
     /// The highest number of concurrent puts.
-    member val Concurrency = 0 with get, set
+    member val MaxConcurrency = 0 with get, set
     member val PageRows = 2 with get, set
-    member val UnderWay = 0 with get, set
+    member val InFlight = 0 with get, set
     /// The last Range request.
     member val MaxStalenessMs = 0UL with get, set
     /// Metadata of each answer to Range.
@@ -52,7 +52,7 @@ type State() =
     /// The events of a watch, by revision, from 1.
     member val Changes: WatchEvent list list = [] with get, set
     /// How a watch ends after all events; null: it does not end.
-    member val Ends: WatchEnd | null = null with get, set
+    member val EndOfWatch: WatchEnd | null = null with get, set
     /// The nodes' answers to TableHash.
     member val Hashes: NodeHash list = [] with get, set
     /// What a purge has left.
@@ -66,11 +66,11 @@ type State() =
     member state.Header =
         ResponseHeader(ShardId = 10001UL, ReplicaId = 1UL, Revision = uint64 revision, RaftTerm = 1UL, RaftLeaderId = 1UL)
 
-    member state.Next() =
+    member state.NextRevision() =
         revision <- revision + 1L
         revision
 
-    member state.Enter(name: string, key: ByteString) =
+    member state.RecordCall(name: string, key: ByteString) =
         state.Calls.Enqueue name
         state.Fault name (key.ToByteArray())
 
@@ -89,7 +89,7 @@ type State() =
               if inside then pair.Value ]
 
     member state.Put(key: ByteString, value: ByteString) =
-        let revision = state.Next()
+        let revision = state.NextRevision()
 
         let old =
             match state.Keys.TryGetValue(key.ToByteArray()) with
@@ -113,7 +113,7 @@ let private checkTable (table: ByteString) =
         trailers.Add(ErrorDetails.Trailer(status, ErrorReasons.TableNotFound))
         raise (RpcException(status, trailers))
 
-let private shown keysOnly (pair: KeyValue) =
+let private toResponsePair keysOnly (pair: KeyValue) =
     let copy = pair.Clone()
 
     if keysOnly then copy.Value <- ByteString.Empty
@@ -125,13 +125,13 @@ type KvService(state: State) =
 
     let range (request: RangeRequest) =
         checkTable request.Table
-        let found = state.Select(request.Key, request.RangeEnd)
-        let limited = if request.Limit > 0L then List.truncate (int request.Limit) found else found
-        limited |> List.map (shown request.KeysOnly), limited.Length < found.Length
+        let matches = state.Select(request.Key, request.RangeEnd)
+        let limited = if request.Limit > 0L then List.truncate (int request.Limit) matches else matches
+        limited |> List.map (toResponsePair request.KeysOnly), limited.Length < matches.Length
 
     override _.Range(request, context) =
         task {
-            do! state.Enter("Range", request.Key)
+            do! state.RecordCall("Range", request.Key)
             state.MaxStalenessMs <- request.MaxStalenessMs
 
             for name, value in state.Trailers do
@@ -139,8 +139,8 @@ type KvService(state: State) =
 
             return
                 lock state (fun () ->
-                    let pairs, more = range request
-                    let reply = RangeResponse(Header = state.Header, More = more, Count = int64 pairs.Length)
+                    let pairs, hasMore = range request
+                    let reply = RangeResponse(Header = state.Header, More = hasMore, Count = int64 pairs.Length)
 
                     if not request.CountOnly then reply.Kvs.AddRange pairs
 
@@ -149,16 +149,20 @@ type KvService(state: State) =
 
     override _.IterateRange(request, stream, context) =
         task {
-            do! state.Enter("IterateRange", request.Key)
+            do! state.RecordCall("IterateRange", request.Key)
 
             let pages =
                 lock state (fun () ->
-                    let pairs, more = range request
+                    let pairs, hasMore = range request
                     let chunks = if pairs.IsEmpty then [ [] ] else List.chunkBySize state.PageRows pairs
 
                     [ for i in 0 .. chunks.Length - 1 do
                           let page =
-                              RangeResponse(Header = state.Header, More = (more || i < chunks.Length - 1), Count = int64 chunks[i].Length)
+                              RangeResponse(
+                                  Header = state.Header,
+                                  More = (hasMore || i < chunks.Length - 1),
+                                  Count = int64 chunks[i].Length
+                              )
 
                           page.Kvs.AddRange chunks[i]
                           page ])
@@ -166,7 +170,7 @@ type KvService(state: State) =
             do! context.WriteResponseHeadersAsync state.Headers
 
             for page in pages do
-                do! state.Enter("Page", (if page.Kvs.Count > 0 then page.Kvs[0].Key else ByteString.Empty))
+                do! state.RecordCall("Page", (if page.Kvs.Count > 0 then page.Kvs[0].Key else ByteString.Empty))
                 do! stream.WriteAsync(page, context.CancellationToken)
         }
 
@@ -194,7 +198,7 @@ type KvService(state: State) =
                 let skipped = if index = int next - 1 then int create.SkipEvents else 0
 
                 for at in skipped .. changes.Length - 1 do
-                    do! state.Enter("Event", changes[at].Kv.Key)
+                    do! state.RecordCall("Event", changes[at].Kv.Key)
 
                     let message =
                         WatchResponse(
@@ -215,7 +219,8 @@ type KvService(state: State) =
                         )
                     )
 
-            if not (isNull state.Ends) then do! stream.WriteAsync(WatchResponse(WatchId = create.WatchId, End = state.Ends))
+            if not (isNull state.EndOfWatch) then
+                do! stream.WriteAsync(WatchResponse(WatchId = create.WatchId, End = state.EndOfWatch))
 
             do! Task.Delay(Timeout.InfiniteTimeSpan, TimeProvider.System, context.CancellationToken)
         }
@@ -225,11 +230,11 @@ type KvService(state: State) =
             checkTable request.Table
 
             lock state (fun () ->
-                state.UnderWay <- state.UnderWay + 1
-                state.Concurrency <- max state.Concurrency state.UnderWay)
+                state.InFlight <- state.InFlight + 1
+                state.MaxConcurrency <- max state.MaxConcurrency state.InFlight)
 
             try
-                do! state.Enter("Put", request.Key)
+                do! state.RecordCall("Put", request.Key)
 
                 return
                     lock state (fun () ->
@@ -240,21 +245,21 @@ type KvService(state: State) =
 
                         reply)
             finally
-                lock state (fun () -> state.UnderWay <- state.UnderWay - 1)
+                lock state (fun () -> state.InFlight <- state.InFlight - 1)
         }
 
     /// Supports only puts. The fault sees each key, before any of them is written.
     override _.Txn(request, _) =
         task {
             if request.Compare.Count > 0 || request.Success.Count = 0 then
-                do! state.Enter("Txn", ByteString.Empty)
+                do! state.RecordCall("Txn", ByteString.Empty)
                 raise (RpcException(Status(StatusCode.Unimplemented, "")))
 
             checkTable request.Table
             let puts = [ for operation in request.Success -> operation.RequestPut ]
 
             for put in puts do
-                do! state.Enter("Txn", put.Key)
+                do! state.RecordCall("Txn", put.Key)
 
             lock state (fun () -> puts |> List.iter (fun put -> state.Put(put.Key, put.Value) |> ignore))
             return TxnResponse(Header = state.Header, Succeeded = true)
@@ -263,12 +268,12 @@ type KvService(state: State) =
     override _.DeleteRange(request, _) =
         task {
             checkTable request.Table
-            do! state.Enter("DeleteRange", request.Key)
+            do! state.RecordCall("DeleteRange", request.Key)
 
             return
                 lock state (fun () ->
                     let pairs = state.Select(request.Key, request.RangeEnd)
-                    state.Next() |> ignore
+                    state.NextRevision() |> ignore
 
                     for pair in pairs do
                         state.Keys.Remove(pair.Key.ToByteArray()) |> ignore
@@ -287,13 +292,13 @@ type TablesService(state: State) =
 
     override _.Create(request, context) =
         task {
-            do! state.Enter("Create " + request.Name + " " + context.RequestHeaders.GetValue "authorization", ByteString.Empty)
+            do! state.RecordCall("Create " + request.Name + " " + context.RequestHeaders.GetValue "authorization", ByteString.Empty)
             return CreateTableResponse(Id = "10002")
         }
 
     override _.Delete(request, _) =
         task {
-            do! state.Enter("Delete " + request.Name, ByteString.Empty)
+            do! state.RecordCall("Delete " + request.Name, ByteString.Empty)
             return DeleteTableResponse()
         }
 
@@ -310,7 +315,7 @@ type HistoryService(state: State) =
 
     override _.Purge(_, _) =
         task {
-            do! state.Enter("Purge", ByteString.Empty)
+            do! state.RecordCall("Purge", ByteString.Empty)
             let reply = PurgeResponse()
             reply.Remnants.AddRange state.Remnants
             return reply
@@ -356,44 +361,44 @@ type SiteService(state: State) =
     override _.MoveLeader(request, _) =
         task {
             checkTable request.Table
-            do! state.Enter($"MoveLeader {request.NodeId}", ByteString.Empty)
+            do! state.RecordCall($"MoveLeader {request.NodeId}", ByteString.Empty)
             return MoveLeaderResponse(Header = state.Header, Leader = request.NodeId)
         }
 
     override _.Adopt(request, _) =
         task {
             checkTable request.Table
-            do! state.Enter("Adopt", ByteString.Empty)
+            do! state.RecordCall("Adopt", ByteString.Empty)
             return AdoptResponse(Header = ResponseHeader(Revision = 7UL))
         }
 
     override _.TableHash(request, _) =
         task {
             checkTable request.Table
-            do! state.Enter($"TableHash {request.Revision}", ByteString.Empty)
+            do! state.RecordCall($"TableHash {request.Revision}", ByteString.Empty)
             let reply = TableHashResponse(Header = ResponseHeader(Revision = 7UL))
             reply.Nodes.AddRange state.Hashes
             return reply
         }
 
-    member private _.Look() =
+    member private _.NextNodes() =
         let nodes = List.head state.Nodes
         if List.length state.Nodes > 1 then state.Nodes <- List.tail state.Nodes
         nodes
 
     override service.Nodes(_, _) =
         task {
-            do! state.Enter("Nodes", ByteString.Empty)
+            do! state.RecordCall("Nodes", ByteString.Empty)
             let reply = NodesResponse()
-            reply.Nodes.AddRange(service.Look())
+            reply.Nodes.AddRange(service.NextNodes())
             return reply
         }
 
     override service.ChangeNode(request, _) =
         task {
-            do! state.Enter($"ChangeNode {request.NodeId} {request.Address}", ByteString.Empty)
+            do! state.RecordCall($"ChangeNode {request.NodeId} {request.Address}", ByteString.Empty)
             let reply = ChangeNodeResponse()
-            reply.Nodes.AddRange(service.Look())
+            reply.Nodes.AddRange(service.NextNodes())
             return reply
         }
 
@@ -404,13 +409,13 @@ type SiteService(state: State) =
 
     override _.Following(_, _) =
         task {
-            do! state.Enter("Following", ByteString.Empty)
+            do! state.RecordCall("Following", ByteString.Empty)
             return FollowingResponse()
         }
 
     override _.Health(_, _) =
         task {
-            do! state.Enter("Health", ByteString.Empty)
+            do! state.RecordCall("Health", ByteString.Empty)
             return state.Health
         }
 
@@ -459,7 +464,7 @@ let start () =
     }
 
 /// An address where connections are refused for as long as it is held.
-type Nobody() =
+type RefusingEndpoint() =
     let socket = new Socket(SocketType.Stream, ProtocolType.Tcp)
     do socket.Bind(IPEndPoint(IPAddress.Loopback, 0))
     member _.Endpoint = string socket.LocalEndPoint
@@ -468,7 +473,7 @@ type Nobody() =
         member _.Dispose() = socket.Dispose()
 
 /// Returns an error with the write's outcome, like a node.
-let refuseKnowing (outcome: WriteOutcome) code detail : Task =
+let refuseWithOutcome (outcome: WriteOutcome) code detail : Task =
     let status, trailers = Status(code, detail), WriteOutcomes.Trailers outcome
     trailers.Add(ErrorDetails.Trailer(status, Text.Json.JsonNamingPolicy.SnakeCaseUpper.ConvertName(string code)))
     Task.FromException(RpcException(status, trailers))
@@ -480,11 +485,11 @@ let numberOf key = int (Bytes.toText key).[1..]
 
 /// Interrupts when the key with this number arrives, and answers no later key before.
 let interruptAt number (interrupt: CancellationTokenSource) : Fault =
-    let came = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+    let arrived = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
     fun _ key ->
         if numberOf key = number then
             interrupt.Cancel()
-            came.TrySetResult() |> ignore
+            arrived.TrySetResult() |> ignore
 
-        if numberOf key > number then came.Task else Task.CompletedTask
+        if numberOf key > number then arrived.Task else Task.CompletedTask

@@ -8,7 +8,7 @@ open System.Net.Sockets
 open System.Threading.Tasks
 
 /// How a node ends the one call that it gets.
-type Ending =
+type CallEnding =
     /// Says with its first bytes that it takes no call, as a node that stops at that moment.
     | GoesAway
     /// Accepts no byte of the request (the window is empty) and closes the connection when the call has started.
@@ -19,7 +19,7 @@ type Ending =
     | Resets of byte
 
 /// Implements as much HTTP/2 as one call needs.
-type RawNode(ending: Ending) =
+type RawNode(callEnding: CallEnding) =
     let listener = new TcpListener(IPAddress.Loopback, 0)
     do listener.Start()
     let endpoint = string listener.LocalEndpoint
@@ -31,13 +31,13 @@ type RawNode(ending: Ending) =
     let reset (call: byte array) code = Array.concat [ [| 0uy; 0uy; 4uy; 3uy; 0uy |]; call; [| 0uy; 0uy; 0uy; code |] ]
 
     /// Reads up to a frame of a type, and says of which stream it is.
-    let rec until (wanted: byte) (stream: Stream) =
+    let rec readUntilFrame (frameType: byte) (stream: Stream) =
         task {
             let head = Array.zeroCreate 9
             do! stream.ReadExactlyAsync(head.AsMemory())
             let length = (int head[0] <<< 16) + (int head[1] <<< 8) + int head[2]
             do! stream.ReadExactlyAsync((Array.zeroCreate length).AsMemory())
-            if head[3] = wanted then return head[5..] else return! until wanted stream
+            if head[3] = frameType then return head[5..] else return! readUntilFrame frameType stream
         }
 
     let serving =
@@ -46,28 +46,28 @@ type RawNode(ending: Ending) =
             use stream = new NetworkStream(client)
 
             let greeting =
-                match ending with
+                match callEnding with
                 | GoesAway -> Array.append settings goAway
                 | ClosesBeforeRequest -> noWindow
                 | ClosesAfterRequest
                 | Resets _ -> settings
 
-            if ending = GoesAway then listener.Stop()
+            if callEnding = GoesAway then listener.Stop()
             do! stream.WriteAsync(ReadOnlyMemory greeting)
             let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
             do! stream.ReadExactlyAsync((Array.zeroCreate preface.Length).AsMemory())
 
-            match ending with
+            match callEnding with
             | GoesAway -> do! stream.CopyToAsync Stream.Null
             | Resets code ->
-                let! call = until 0uy stream
+                let! call = readUntilFrame 0uy stream
                 do! stream.WriteAsync(ReadOnlyMemory(reset call code))
                 do! stream.CopyToAsync Stream.Null
             | ClosesAfterRequest ->
-                let! _ = until 0uy stream
+                let! _ = readUntilFrame 0uy stream
                 ()
             | ClosesBeforeRequest ->
-                let! _ = until 1uy stream
+                let! _ = readUntilFrame 1uy stream
                 ()
         }
 

@@ -25,14 +25,14 @@ let private filled () =
 let private run (transaction: TxnCommand) =
     let table = filled ()
     let before = table.Memory.RecordsRead
-    let result = wanted<TxnResult>(table.One transaction)
+    let result = resultAs<TxnResult>(table.ApplyOne transaction)
     result, table.Memory.RecordsRead - before
 
-let private reads most name (transaction: TxnCommand) check =
+let private readLimitCase maxReads name (transaction: TxnCommand) check =
     testCase name (fun () ->
         let result, read = run transaction
         check result
-        Expect.isLessThanOrEqual read (int64 most) "not each record for each part")
+        Expect.isLessThanOrEqual read (int64 maxReads) "not each record for each part")
 
 let private succeeds (result: TxnResult) = Expect.isTrue result.Succeeded "the compares hold"
 let private exists range = compareNumber range CompareOperator.Greater CompareTarget.Version 0L
@@ -44,7 +44,7 @@ let private isTooLarge (transaction: TxnCommand) =
 
     let tooLarge =
         use view = table.Store.OpenView()
-        use load = new TxnLoad(view, transaction, PageSize.Default)
+        use load = new TxnCostEstimator(view, transaction, PageSize.Default)
         // In pieces, as a node does it.
         stepsUntil (fun () -> load.Advance 1_000_000L) |> ignore
         load.IsTooLarge
@@ -77,77 +77,77 @@ let private together =
             table.Apply [ for key in keys -> PutCommand(key.Memory, bytes "value", false) :> TableCommand ] |> ignore
             use view = table.Store.OpenView()
 
-            let holds compares =
+            let allHold compares =
                 use reader = new TxnReader(view, txn compares [] [], PageSize.Default)
                 stepsUntil (fun () -> reader.Advance 1L) |> ignore
-                reader.Take().Succeeded
+                reader.TakeResult().Succeeded
 
-            let expected = compares |> List.forall (List.singleton >> holds)
-            Expect.equal (holds compares) expected "in pieces"
+            let expected = compares |> List.forall (List.singleton >> allHold)
+            Expect.equal (allHold compares) expected "in pieces"
             Expect.equal (TableQueries.Evaluate(view, txn compares [] [], PageSize.Default).Succeeded) expected "at once")
 
 let tests =
     testList
         "the work of a transaction"
-        [ reads
+        [ readLimitCase
               records
               "400 compares of overlapping ranges read each record once"
               (txn [ for i in 1..parts -> exists (from $"k%03d{i % records}") ] [] [])
               succeeds
 
-          reads
+          readLimitCase
               1
               "400 compares of one key's value read it once"
               (txn [ for _ in 1..parts -> compareValue (single "k001") CompareOperator.Equal value ] [] [])
               succeeds
 
-          reads
+          readLimitCase
               (records + parts)
               "400 deletions of one range read its records once"
-              (txn [] [ for _ in 1..parts -> deleteOp everything ] [])
+              (txn [] [ for _ in 1..parts -> deleteOp allKeys ] [])
               (fun result ->
                   let deleted = [ for response in result.Responses -> (response :?> TxnOpResult.DeleteRange).Deleted ]
                   Expect.equal deleted (int64 records :: List.replicate (parts - 1) 0L) "the first one deletes all")
 
-          reads
+          readLimitCase
               records
               "counts of overlapping ranges read each record once"
-              (txn (hasKeys records everything :: [ for i in 1..20 -> hasKeys i (interval $"k%03d{i}" $"k%03d{2 * i}") ]) [] [])
+              (txn (hasKeys records allKeys :: [ for i in 1..20 -> hasKeys i (interval $"k%03d{i}" $"k%03d{2 * i}") ]) [] [])
               succeeds
 
           testCase "a count adds no cost to the previous compare of the same range" (fun () ->
-              let pairs first = txn (List.concat (many 150 [ first; hasKeys records everything ])) [] []
-              Expect.isFalse (isTooLarge (pairs (exists everything))) "the same range"
+              let pairs first = txn (List.concat (many 150 [ first; hasKeys records allKeys ])) [] []
+              Expect.isFalse (isTooLarge (pairs (exists allKeys))) "the same range"
               Expect.isTrue (isTooLarge (pairs (exists (from "k001")))) "another range"
-              Expect.isTrue (isTooLarge (pairs (hasKeys records everything))) "only counts")
+              Expect.isTrue (isTooLarge (pairs (hasKeys records allKeys))) "only counts")
 
           together
 
           testCase "a transaction whose compares and ranges read too much is refused before it is in the log" (fun () ->
-              Expect.isFalse (isTooLarge (txn (many 10 (exists everything)) (many 10 (count everything)) [])) "20 times 50 records"
-              Expect.isTrue (isTooLarge (txn (many 500 (exists everything)) [] [])) "compares"
-              Expect.isTrue (isTooLarge (txn [] [] (many 500 (count everything)))) "ranges of either branch"
-              Expect.isTrue (isTooLarge (etcd [] (many 500 (TxnOp.Select(Selection(everything, 0L, 0L, true)))))) "reads of etcd's API"
+              Expect.isFalse (isTooLarge (txn (many 10 (exists allKeys)) (many 10 (count allKeys)) [])) "20 times 50 records"
+              Expect.isTrue (isTooLarge (txn (many 500 (exists allKeys)) [] [])) "compares"
+              Expect.isTrue (isTooLarge (txn [] [] (many 500 (count allKeys)))) "ranges of either branch"
+              Expect.isTrue (isTooLarge (etcd [] (many 500 (TxnOp.Select(EtcdRangeQuery(allKeys, 0L, 0L, true)))))) "reads of etcd's API"
               // Each finds the page full, and reads one record.
-              let page = TxnOp.Range(everything, 0L, false, false) :> TxnOp
+              let page = TxnOp.Range(allKeys, 0L, false, false) :> TxnOp
               Expect.isFalse (isTooLarge (txn [] (many 500 page) [])) "ranges that one answer has no room for")
 
           testCase "a transaction that names few keys and no range is not measured" (fun () ->
-              let measured transaction = TxnLoad.IsToBeMeasured(transaction, Limits.Default)
-              Expect.isFalse (measured (txn [ exists (single "a") ] [ putOp "a" "1"; deleteOp everything ] [])) "a key"
-              Expect.isTrue (measured (txn [ exists everything ] [] [])) "a range in a compare"
-              Expect.isTrue (measured (txn [] [] [ count everything ])) "a range in a branch"
-              Expect.isTrue (measured (etcd [] [ TxnOp.Txn(etcd [ exists everything ] []) ])) "a nested compare"
+              let measured transaction = TxnCostEstimator.NeedsEstimate(transaction, Limits.Default)
+              Expect.isFalse (measured (txn [ exists (single "a") ] [ putOp "a" "1"; deleteOp allKeys ] [])) "a key"
+              Expect.isTrue (measured (txn [ exists allKeys ] [] [])) "a range in a compare"
+              Expect.isTrue (measured (txn [] [] [ count allKeys ])) "a range in a branch"
+              Expect.isTrue (measured (etcd [] [ TxnOp.Txn(etcd [ exists allKeys ] []) ])) "a nested compare"
 
               Expect.isTrue
-                  (measured (etcd [ exists (single "a") ] [ TxnOp.Txn(etcd [] [ TxnOp.Select(Selection everything) ]) ]))
+                  (measured (etcd [ exists (single "a") ] [ TxnOp.Txn(etcd [] [ TxnOp.Select(EtcdRangeQuery allKeys) ]) ]))
                   "a nested read"
 
               Expect.isFalse (measured (txn (many 32 (exists (single "a"))) [] [])) "32 keys"
               Expect.isTrue (measured (txn (many 33 (exists (single "a"))) [] [])) "33 keys, which may hold 2 MiB each")
 
           testCase "if a table has grown since a transaction was measured, its ranges end early with more set" (fun () ->
-              let result, read = run (txn [] (many 1_000 (count everything)) [])
+              let result, read = run (txn [] (many 1_000 (count allKeys)) [])
               let last = result.Responses[999] :?> TxnOpResult.Range
               Expect.equal (last.More, last.Count < int64 records) (true, true) "there is more"
               let first = result.Responses[0] :?> TxnOpResult.Range

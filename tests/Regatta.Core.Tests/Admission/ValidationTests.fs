@@ -6,16 +6,16 @@ open Regatta.Core
 open Regatta.Core.Admission
 open Regatta.Core.Tests.Build
 
-let private limits = Limits(KeyBytes = 3, ValueBytes = 4, RequestBytes = 100, TxnOperations = 2)
+let private limits = Limits(MaxKeyBytes = 3, MaxValueBytes = 4, MaxRequestBytes = 100, MaxTxnOperations = 2)
 
-let private kind (violation: Nullable<Violation>) = if violation.HasValue then Some violation.Value.Kind else None
+let private kind (violation: Nullable<RequestViolation>) = if violation.HasValue then Some violation.Value.Kind else None
 
 let private query keys limit keysOnly countOnly = RangeQuery(keys, limit, keysOnly, countOnly)
 let private options (query: RangeQuery) = kind (CommandValidation.CheckOptions &query)
-let private presence (query: RangeQuery) = kind (CommandValidation.CheckPresence &query)
+let private presence (query: RangeQuery) = kind (CommandValidation.CheckKeyNotEmpty &query)
 let private readLimits (query: RangeQuery) = kind (CommandValidation.CheckLimits(&query, limits))
 let private commandLimits (command: TableCommand) = kind (CommandValidation.CheckLimits(command, limits))
-let private commandPresence (command: TableCommand) = kind (CommandValidation.CheckPresence command)
+let private commandPresence (command: TableCommand) = kind (CommandValidation.CheckKeyNotEmpty command)
 let private inTxn op = [ commandLimits (txn [] [ op ] []); commandLimits (txn [] [] [ putOp "a" ""; op ]) ]
 let private both violation = [ Some violation; Some violation ]
 
@@ -90,7 +90,7 @@ let private commands =
 
           Expect.equal (inBoth CompareTarget.Lease) (None, Some ViolationKind.UnknownCompare) "lease"
           Expect.equal (inBoth CompareTarget.Count) (Some ViolationKind.UnknownCompare, None) "count"
-          let nested range = inTxn (TxnOp.Txn(etcd [] [ TxnOp.Select(Selection range) ]))
+          let nested range = inTxn (TxnOp.Txn(etcd [] [ TxnOp.Select(EtcdRangeQuery range) ]))
           Expect.equal (nested (interval "" "abcd")) (both ViolationKind.KeyMissing) "no key"
           Expect.equal (nested (single "abcd")) (both ViolationKind.KeyTooLong) "key")
 
@@ -133,7 +133,7 @@ let private texts =
 
           Expect.equal (reason (query (single "a") 0L true true)) "keys_only and count_only must not be set at the same time" "options"
 
-          Expect.equal (CommandValidation.CheckPresence(put "" "").Value.Reason) "key must be set" "key"
+          Expect.equal (CommandValidation.CheckKeyNotEmpty(put "" "").Value.Reason) "key must be set" "key"
           Expect.equal (violation (put "abcd" "")).Reason "key length exceeded max allowed value" "key length"
           Expect.equal (violation (delete (interval "a" "abcd"))).Reason "key length exceeded max allowed value" "range end"
           Expect.equal (violation (put "a" "12345")).Reason "value length exceeded max allowed value" "value length")
@@ -150,7 +150,7 @@ let private texts =
               "compare")
 
       testCase "too long keys and values are a failed precondition, all other errors are invalid arguments" (fun () ->
-          let malformed kind = Violation(kind, "").IsMalformed
+          let malformed kind = RequestViolation(kind, "").IsMalformed
           let tooLong = [ ViolationKind.KeyTooLong; ViolationKind.RangeEndTooLong; ViolationKind.ValueTooLong ]
           let all = List.ofArray (Enum.GetValues<ViolationKind>())
           Expect.equal (List.filter (malformed >> not) all) tooLong "failed preconditions")

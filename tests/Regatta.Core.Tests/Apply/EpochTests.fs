@@ -7,22 +7,22 @@ open Regatta.Core
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 
-let private epoch number site by = SiteEpoch(int64 number, site, by)
+let private epoch number site promotedBy = SiteEpoch(int64 number, site, promotedBy)
 let private epochOf incarnation epoch = EpochCommand(epoch, incarnation) :> TableCommand
-let private begins = epochOf incarnation
+let private beginEpoch = epochOf incarnation
 
 /// What a table does with a command in an epoch: the next epoch, and whether the command takes a revision.
 let private expected (now: SiteEpoch) (command: TableCommand) =
-    let accepts = now.Number = 0L || now.Site = ours
+    let accepts = now.Number = 0L || now.Site = localSite
 
     match command with
     | :? EpochCommand as next ->
-        let begins = next.Epoch.CompareTo now > 0 && next.Incarnation = incarnation && (next.Epoch.IsForced || accepts)
-        (if begins then next.Epoch else now), begins
+        let isNewEpoch = next.Epoch.CompareTo now > 0 && next.Incarnation = incarnation && (next.Epoch.IsForced || accepts)
+        (if isNewEpoch then next.Epoch else now), isNewEpoch
     | _ -> now, accepts
 
 let private commands =
-    let site = Gen.elements [ ours; theirs ]
+    let site = Gen.elements [ localSite; remoteSite ]
 
     let epochs =
         Gen.map3 epoch (Gen.choose (1, 6)) site site
@@ -34,28 +34,33 @@ let private commands =
 let private shrink (commands: TableCommand list) = seq { for at in 0 .. commands.Length - 1 -> List.removeAt at commands }
 
 let private play (commands: TableCommand list) =
-    let alone = TableUnderTest ours
+    let oneByOne = TableUnderTest localSite
     let mutable now = SiteEpoch()
 
     for command in commands do
         let next, takesRevision = expected now command
-        let before = alone.Applied.Revision
-        let result = alone.One command
-        Expect.equal (alone.Applied.Revision - before) (if takesRevision then 1L else 0L) $"the revision of {command} in %O{now}"
-        Expect.equal (result :? NotLeadingResult) (not takesRevision && not (command :? EpochCommand)) "only a client's write is refused so"
-        Expect.equal alone.Applied.Epoch next "the epoch"
+        let before = oneByOne.Applied.Revision
+        let result = oneByOne.ApplyOne command
+        Expect.equal (oneByOne.Applied.Revision - before) (if takesRevision then 1L else 0L) $"the revision of {command} in %O{now}"
+
+        Expect.equal
+            (result :? NotLeaderSiteResult)
+            (not takesRevision && not (command :? EpochCommand))
+            "only a client's write is refused so"
+
+        Expect.equal oneByOne.Applied.Epoch next "the epoch"
         now <- next
 
-    let together = TableUnderTest ours
+    let together = TableUnderTest localSite
     if not commands.IsEmpty then together.Apply commands |> ignore
     // A follower site has the same history, no matter which site leads.
-    let follower = TableUnderTest theirs
-    follower.Follow alone
+    let follower = TableUnderTest remoteSite
+    follower.Follow oneByOne
 
     for other in [ together; follower ] do
         Expect.equal
             (other.Applied.Revision, other.Applied.Chain, other.Applied.Epoch, other.Content)
-            (alone.Applied.Revision, alone.Applied.Chain, alone.Applied.Epoch, alone.Content)
+            (oneByOne.Applied.Revision, oneByOne.Applied.Chain, oneByOne.Applied.Epoch, oneByOne.Content)
             "the same history and content"
 
 let tests =
@@ -69,16 +74,23 @@ let tests =
               play
 
           testCase "epochs are ordered by number, then by site, and a forced one wins" (fun () ->
-              let ordered = List.indexed [ SiteEpoch(); epoch 1 ours theirs; epoch 1 ours ours; epoch 1 theirs ours; epoch 2 ours theirs ]
-              Expect.equal [ for _, one in ordered -> one.IsForced ] [ false; false; true; false; false ] "forced"
+              let ordered =
+                  List.indexed
+                      [ SiteEpoch()
+                        epoch 1 localSite remoteSite
+                        epoch 1 localSite localSite
+                        epoch 1 remoteSite localSite
+                        epoch 2 localSite remoteSite ]
+
+              Expect.equal [ for _, item in ordered -> item.IsForced ] [ false; false; true; false; false ] "forced"
 
               for (i, a), (j, b) in List.allPairs ordered ordered do
                   Expect.equal (SiteEpoch.op_LessThan (a, b), SiteEpoch.op_LessThanOrEqual (a, b)) (i < j, i <= j) $"{i} before {j}"
                   Expect.equal (SiteEpoch.op_GreaterThan (a, b), SiteEpoch.op_GreaterThanOrEqual (a, b)) (i > j, i >= j) $"{i} after {j}")
 
           testCase "a site that has handed over accepts nothing more, and cannot hand over again" (fun () ->
-              let table = TableUnderTest ours
-              table.One(begins (epoch 1 theirs ours)) |> ignore
-              wanted<NotLeadingResult>(table.One(put "k" "v")) |> ignore
-              Expect.isFalse (wanted<ReplicatedResult>(table.One(begins (epoch 2 theirs ours)))).IsApplied "again"
+              let table = TableUnderTest localSite
+              table.ApplyOne(beginEpoch (epoch 1 remoteSite localSite)) |> ignore
+              resultAs<NotLeaderSiteResult>(table.ApplyOne(put "k" "v")) |> ignore
+              Expect.isFalse (resultAs<ReplicatedResult>(table.ApplyOne(beginEpoch (epoch 2 remoteSite localSite)))).IsApplied "again"
               Expect.equal table.Applied.Revision 1L "one revision") ]

@@ -12,13 +12,13 @@ let private entry index commands = CommittedEntry(index, 1L, payload commands, n
 let private revisions =
     [ testCase "every command of an entry has a revision of its own" (fun () ->
           let table = TableUnderTest()
-          let results = table.Apply [ put "a" "1"; delete (single "x"); doing []; DummyCommand(); put "b" "2" ]
+          let results = table.Apply [ put "a" "1"; delete (single "x"); txnOf []; DummyCommand(); put "b" "2" ]
           Expect.equal (results |> List.map _.Revision) [ 1L .. 5L ] "revisions"
           Expect.equal table.Content [ "a", (1L, 1L, 1L), "1"; "b", (5L, 5L, 1L), "2" ] "content")
 
       testCase "entries without commands move the index and the term, nothing else" (fun () ->
           let table = TableUnderTest()
-          table.One(put "a" "1") |> ignore
+          table.ApplyOne(put "a" "1") |> ignore
           let before = table.Applied
 
           table.Machine.Apply(
@@ -70,33 +70,33 @@ let private writes =
 
       testCase "a put returns the previous record, if it was requested and exists" (fun () ->
           let table = TableUnderTest()
-          let first = wanted<PutResult>(table.One(put "a" "1"))
+          let first = resultAs<PutResult>(table.ApplyOne(put "a" "1"))
           Expect.isNone (Option.ofObj first.Previous) "of a new key"
 
-          let second = wanted<PutResult>(table.One(put "a" "2"))
+          let second = resultAs<PutResult>(table.ApplyOne(put "a" "2"))
           let previous = Expect.wantSome (Option.ofObj second.Previous) "of a key that was there"
           Expect.equal (text previous.Key, text previous.Value, previous.Header) ("a", "1", RecordHeader(1L, 1L, 1L)) "previous"
 
-          let unasked = wanted<PutResult>(table.One(PutCommand(bytes "a", bytes "3", false)))
-          Expect.isNone (Option.ofObj unasked.Previous) "nobody asked")
+          let withoutPrevious = resultAs<PutResult>(table.ApplyOne(PutCommand(bytes "a", bytes "3", false)))
+          Expect.isNone (Option.ofObj withoutPrevious.Previous) "nobody asked")
 
       testCase "two puts of one key in a transaction count two versions, and the last wins" (fun () ->
           let table = TableUnderTest()
-          table.One(doing [ putOp "a" "1"; putOp "a" "2" ]) |> ignore
+          table.ApplyOne(txnOf [ putOp "a" "1"; putOp "a" "2" ]) |> ignore
           Expect.equal table.Content [ "a", (1L, 1L, 2L), "2" ] "content")
 
       testCase "a delete and a put in one transaction create the key again" (fun () ->
           let table = TableUnderTest()
-          table.Apply [ put "a" "1"; put "a" "2"; doing [ deleteOp (single "a"); putOp "a" "3" ] ] |> ignore
+          table.Apply [ put "a" "1"; put "a" "2"; txnOf [ deleteOp (single "a"); putOp "a" "3" ] ] |> ignore
           Expect.equal table.Content [ "a", (3L, 3L, 1L), "3" ] "deleted by name"
-          table.One(doing [ deleteOp everything; putOp "a" "4" ]) |> ignore
+          table.ApplyOne(txnOf [ deleteOp allKeys; putOp "a" "4" ]) |> ignore
           Expect.equal table.Content [ "a", (4L, 4L, 1L), "4" ] "deleted with a range")
 
       testCase "a delete returns its count only if the count or the records were requested" (fun () ->
           for previous, count, expected in [ false, false, 0L; false, true, 2L; true, false, 2L; true, true, 2L ] do
               let table = TableUnderTest()
               table.Apply [ put "a" "1"; put "b" "2" ] |> ignore
-              let result = wanted<DeleteRangeResult>(table.One(DeleteRangeCommand(everything, previous, count)))
+              let result = resultAs<DeleteRangeResult>(table.ApplyOne(DeleteRangeCommand(allKeys, previous, count)))
               Expect.equal result.Deleted expected "deleted"
               Expect.equal [ for r in result.Previous -> text r.Key ] (if previous then [ "a"; "b" ] else []) "previous"
               Expect.isEmpty table.Content "content")
@@ -105,11 +105,11 @@ let private writes =
           let table = TableUnderTest 100
           let keys = [ for i in 1..50 -> i.ToString "d3" ]
           table.Apply [ for key in keys -> put key (String('v', 50)) ] |> ignore
-          let result = wanted<DeleteRangeResult>(table.One(delete everything))
+          let result = resultAs<DeleteRangeResult>(table.ApplyOne(delete allKeys))
           Expect.equal [ for r in result.Previous -> text r.Key ] keys "previous")
 
       testCase "a range delete of more than 1,000 keys removes all of them and no other" (fun () ->
-          let table = tableAfter [ doing [ for key in 1000..2003 -> putOp (string key) "" ]; delete (interval "1001" "2003") ]
+          let table = tableAfter [ txnOf [ for key in 1000..2003 -> putOp (string key) "" ]; delete (interval "1001" "2003") ]
           Expect.equal [ for key, _, _ in table.Content -> key ] [ "1000"; "2003" ] "keys")
 
       testCase "the end of a range is not in it, and an inverted range is empty" (fun () ->
@@ -122,9 +122,9 @@ let private branches =
     let succeeded compares =
         let table = TableUnderTest()
         table.Apply [ put "a" "m"; put "b" "m"; put "b" "m" ] |> ignore
-        (wanted<TxnResult>(table.One(txn compares [ putOp "then" "" ] [ putOp "else" "" ]))).Succeeded
+        (resultAs<TxnResult>(table.ApplyOne(txn compares [ putOp "then" "" ] [ putOp "else" "" ]))).Succeeded
 
-    let holds name compare = testCase $"{name}: holds" (fun () -> Expect.isTrue (succeeded [ compare ]) "succeeded")
+    let succeeds name compare = testCase $"{name}: holds" (fun () -> Expect.isTrue (succeeded [ compare ]) "succeeded")
     let fails name compare = testCase $"{name}: does not hold" (fun () -> Expect.isFalse (succeeded [ compare ]) "succeeded")
     let exists range = Compare(range, CompareOperator.Equal, CompareTarget.Exists, ReadOnlyMemory.Empty, 0L)
     let version range operator number = compareNumber range operator CompareTarget.Version number
@@ -133,26 +133,28 @@ let private branches =
       testCase "all compares must hold" (fun () ->
           Expect.isFalse (succeeded [ exists (single "a"); exists (single "x") ]) "the second does not"
           Expect.isTrue (succeeded [ exists (single "a"); exists (single "b") ]) "both do")
-      holds "a key exists" (exists (single "a"))
+      succeeds "a key exists" (exists (single "a"))
       fails "a missing key exists" (exists (single "x"))
       fails "a range without keys exists" (exists (interval "x" "z"))
-      holds "value equal" (compareValue (single "a") CompareOperator.Equal "m")
+      succeeds "value equal" (compareValue (single "a") CompareOperator.Equal "m")
       fails "value not equal to itself" (compareValue (single "a") CompareOperator.NotEqual "m")
-      holds "value greater than a smaller operand" (compareValue (single "a") CompareOperator.Greater "l")
-      holds "value less than a longer operand with the same beginning" (compareValue (single "a") CompareOperator.Less "mm")
+      succeeds "value greater than a smaller operand" (compareValue (single "a") CompareOperator.Greater "l")
+      succeeds "value less than a longer operand with the same beginning" (compareValue (single "a") CompareOperator.Less "mm")
       fails "value of a missing key not equal" (compareValue (single "x") CompareOperator.NotEqual "m")
-      holds "version of a missing key equals 0" (version (single "x") CompareOperator.Equal 0L)
-      holds "create revision of a missing key less than 1" (compareNumber (single "x") CompareOperator.Less CompareTarget.CreateRevision 1L)
-      holds
+      succeeds "version of a missing key equals 0" (version (single "x") CompareOperator.Equal 0L)
+      succeeds
+          "create revision of a missing key less than 1"
+          (compareNumber (single "x") CompareOperator.Less CompareTarget.CreateRevision 1L)
+      succeeds
           "mod revision of a missing key not equal to 1"
           (compareNumber (single "x") CompareOperator.NotEqual CompareTarget.ModRevision 1L)
       fails "version of a range without keys equals 0" (version (interval "x" "z") CompareOperator.Equal 0L)
-      holds "versions of a range all greater than 0" (version everything CompareOperator.Greater 0L)
-      fails "versions of a range all equal to 1, one is 2" (version everything CompareOperator.Equal 1L)
-      holds "create revision equals" (compareNumber (single "b") CompareOperator.Equal CompareTarget.CreateRevision 2L)
-      holds "mod revision equals" (compareNumber (single "b") CompareOperator.Equal CompareTarget.ModRevision 3L)
-      holds "count of a range without keys equals 0" (compareNumber (interval "x" "z") CompareOperator.Equal CompareTarget.Count 0L)
-      holds "count of two keys equals 2" (compareNumber (interval "a" "c") CompareOperator.Equal CompareTarget.Count 2L)
+      succeeds "versions of a range all greater than 0" (version allKeys CompareOperator.Greater 0L)
+      fails "versions of a range all equal to 1, one is 2" (version allKeys CompareOperator.Equal 1L)
+      succeeds "create revision equals" (compareNumber (single "b") CompareOperator.Equal CompareTarget.CreateRevision 2L)
+      succeeds "mod revision equals" (compareNumber (single "b") CompareOperator.Equal CompareTarget.ModRevision 3L)
+      succeeds "count of a range without keys equals 0" (compareNumber (interval "x" "z") CompareOperator.Equal CompareTarget.Count 0L)
+      succeeds "count of two keys equals 2" (compareNumber (interval "a" "c") CompareOperator.Equal CompareTarget.Count 2L)
       fails "count of two keys equals 3" (compareNumber (interval "a" "c") CompareOperator.Equal CompareTarget.Count 3L)
       fails "an operator of another version" (compareNumber (single "a") (LanguagePrimitives.EnumOfValue 9uy) CompareTarget.Version 1L)
       fails "a target of another version" (compareNumber (single "a") CompareOperator.Equal (LanguagePrimitives.EnumOfValue 9uy) 1L)
@@ -162,35 +164,38 @@ let private branches =
       testCase "compares see the state before the transaction" (fun () ->
           let table = TableUnderTest()
           let absent = version (single "a") CompareOperator.Equal 0L
-          let attempt () = (wanted<TxnResult>(table.One(txn [ absent ] [ putOp "a" "1" ] []))).Succeeded
+          let attempt () = (resultAs<TxnResult>(table.ApplyOne(txn [ absent ] [ putOp "a" "1" ] []))).Succeeded
           Expect.equal (attempt (), attempt ()) (true, false) "create if absent, twice") ]
 
 let private overlay =
     let keysAfter ops =
         let table = TableUnderTest()
         table.Apply [ for key in [ "b"; "d"; "f" ] -> put key "old" ] |> ignore
-        let result = table.One(doing (ops @ [ rangeOp everything ]))
+        let result = table.ApplyOne(txnOf (ops @ [ rangeOp allKeys ]))
         Expect.equal (keysOf (List.last (responses result))) (table.Content |> List.map (fun (key, _, _) -> key)) "as it is stored"
         keysOf (List.last (responses result))
 
-    let sees name ops keys = testCase $"a range sees {name}" (fun () -> Expect.equal (keysAfter ops) keys "keys")
+    let rangeCase name ops keys = testCase $"a range sees {name}" (fun () -> Expect.equal (keysAfter ops) keys "keys")
 
-    [ sees "puts between, before and behind what is stored" [ putOp "a" ""; putOp "g" ""; putOp "c" "" ] [ "a"; "b"; "c"; "d"; "f"; "g" ]
-      sees "a stored key put again once" [ putOp "d" "new" ] [ "b"; "d"; "f" ]
-      sees "a key deleted by name no more" [ deleteOp (single "d") ] [ "b"; "f" ]
-      sees "a key that was put and deleted no more" [ putOp "c" ""; deleteOp (single "c") ] [ "b"; "d"; "f" ]
-      sees "a key that was deleted and put again" [ deleteOp (single "d"); putOp "d" "" ] [ "b"; "d"; "f" ]
-      sees
+    [ rangeCase
+          "puts between, before and behind what is stored"
+          [ putOp "a" ""; putOp "g" ""; putOp "c" "" ]
+          [ "a"; "b"; "c"; "d"; "f"; "g" ]
+      rangeCase "a stored key put again once" [ putOp "d" "new" ] [ "b"; "d"; "f" ]
+      rangeCase "a key deleted by name no more" [ deleteOp (single "d") ] [ "b"; "f" ]
+      rangeCase "a key that was put and deleted no more" [ putOp "c" ""; deleteOp (single "c") ] [ "b"; "d"; "f" ]
+      rangeCase "a key that was deleted and put again" [ deleteOp (single "d"); putOp "d" "" ] [ "b"; "d"; "f" ]
+      rangeCase
           "a deleted range no more, and what was put into it since"
           [ putOp "e" ""; deleteOp (interval "c" "f"); putOp "dd" "" ]
           [ "b"; "dd"; "f" ]
-      sees "nothing when all is deleted" [ putOp "a" ""; deleteOp everything ] []
-      sees "what is put after two deletes that overlap" [ deleteOp (interval "a" "e"); deleteOp (from "d"); putOp "e" "" ] [ "e" ]
+      rangeCase "nothing when all is deleted" [ putOp "a" ""; deleteOp allKeys ] []
+      rangeCase "what is put after two deletes that overlap" [ deleteOp (interval "a" "e"); deleteOp (from "d"); putOp "e" "" ] [ "e" ]
 
       testCase "a command sees the changes of earlier commands in the same call" (fun () ->
           let table = TableUnderTest()
-          let look = doing [ rangeOp everything; putOp "z" "" ]
-          let results = table.Apply [ put "a" "1"; look; delete (single "a"); look; delete everything; look ]
+          let rangeTxn = txnOf [ rangeOp allKeys; putOp "z" "" ]
+          let results = table.Apply [ put "a" "1"; rangeTxn; delete (single "a"); rangeTxn; delete allKeys; rangeTxn ]
           let seen = [ for i in [ 1; 3; 5 ] -> keysOf (List.head (responses results[i])) ]
           Expect.equal seen [ [ "a" ]; [ "z" ]; [] ] "keys")
 
@@ -198,7 +203,7 @@ let private overlay =
           let table = TableUnderTest()
           table.Apply [ put "a" "old"; put "b" "old" ] |> ignore
 
-          match responses (table.One(doing [ putOp "a" "new"; rangeOp everything ])) with
+          match responses (table.ApplyOne(txnOf [ putOp "a" "new"; rangeOp allKeys ])) with
           | [ _; :? TxnOpResult.Range as range ] ->
               let seen = [ for r in range.Records -> text r.Key, text r.Value, r.Header ]
               Expect.equal seen [ "a", "new", RecordHeader(1L, 3L, 2L); "b", "old", RecordHeader(2L, 2L, 1L) ] "records"
@@ -209,7 +214,7 @@ let private overlay =
           let keys = [ for i in 0..39_999 -> (i * 7919 % 40_000).ToString "d5" ]
 
           let result =
-              table.One(doing [ yield! List.map (fun key -> putOp key "") keys; TxnOp.Range(everything, 0L, false, true) :> TxnOp ])
+              table.ApplyOne(txnOf [ yield! List.map (fun key -> putOp key "") keys; TxnOp.Range(allKeys, 0L, false, true) :> TxnOp ])
 
           match List.last (responses result) with
           | :? TxnOpResult.Range as range -> Expect.equal range.Count 40_000L "keys"
@@ -218,7 +223,7 @@ let private overlay =
           Expect.equal (table.Content |> List.map (fun (key, _, _) -> key)) (List.sort keys) "stored"
 
           Expect.equal
-              (keysOf (List.last (responses (table.One(doing [ deleteOp everything; putOp "x" ""; rangeOp everything ])))))
+              (keysOf (List.last (responses (table.ApplyOne(txnOf [ deleteOp allKeys; putOp "x" ""; rangeOp allKeys ])))))
               [ "x" ]
               "next step") ]
 
@@ -227,7 +232,7 @@ let private answers =
           let table = TableUnderTest 300
           table.Apply [ for key in [ "a"; "b"; "c" ] -> put key (String('v', 50)) ] |> ignore
 
-          match responses (table.One(doing [ rangeOp (single "a"); rangeOp everything; rangeOp (single "c"); putOp "d" "" ])) with
+          match responses (table.ApplyOne(txnOf [ rangeOp (single "a"); rangeOp allKeys; rangeOp (single "c"); putOp "d" "" ])) with
           | [ :? TxnOpResult.Range as first; :? TxnOpResult.Range as second; :? TxnOpResult.Range as third; _ ] ->
               // 300 = 2 x 32 for the answers + 2 x 99 for the records + 38: a third record does not fit.
               Expect.equal (keysOf first, first.More) ([ "a" ], false) "the first fits"
@@ -240,11 +245,11 @@ let private answers =
           let seen = ResizeArray()
 
           let results =
-              { new ICommandResults with
+              { new ICommandResultSink with
                   member _.Set(_, result) = seen.Add result }
 
-          let ops = [ putOp "a" "first"; putOp "a" "second"; deleteOp everything; putOp "b" "third"; rangeOp (single "b") ]
-          let bytes = (payload [ doing ops ]).ToArray()
+          let ops = [ putOp "a" "first"; putOp "a" "second"; deleteOp allKeys; putOp "b" "third"; rangeOp (single "b") ]
+          let bytes = (payload [ txnOf ops ]).ToArray()
           table.Machine.Apply(ReadOnlySpan [| CommittedEntry(1L, 1L, ReadOnlyMemory bytes, results) |])
           Array.fill bytes 0 bytes.Length 0uy
 
@@ -256,14 +261,13 @@ let private answers =
           | other -> failtestf "%A" other)
 
       testCase "the state is the same if no caller waits for results" (fun () ->
-          let commands =
-              [ put "a" "1"; doing [ deleteOp everything; putOp "b" "2"; rangeOp everything ]; delete everything; put "c" "3" ]
+          let commands = [ put "a" "1"; txnOf [ deleteOp allKeys; putOp "b" "2"; rangeOp allKeys ]; delete allKeys; put "c" "3" ]
 
-          let asked, unasked = TableUnderTest(), TableUnderTest()
-          asked.Apply commands |> ignore
-          unasked.Machine.Apply(ReadOnlySpan [| CommittedEntry(1L, 1L, payload commands, null) |])
-          Expect.equal unasked.Content asked.Content "content"
-          Expect.equal unasked.Applied asked.Applied "applied") ]
+          let withResults, withoutResults = TableUnderTest(), TableUnderTest()
+          withResults.Apply commands |> ignore
+          withoutResults.Machine.Apply(ReadOnlySpan [| CommittedEntry(1L, 1L, payload commands, null) |])
+          Expect.equal withoutResults.Content withResults.Content "content"
+          Expect.equal withoutResults.Applied withResults.Applied "applied") ]
 
 let private batches =
     [ for keys in [ 63; 64; 65; 128; 129 ] do

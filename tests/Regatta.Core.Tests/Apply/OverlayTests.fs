@@ -25,7 +25,7 @@ let private deletedRanges =
         rangeLists
         (Regatta.Spec.Shrink.list (fun _ -> Seq.empty))
         (fun ranges ->
-            let deleted = DeletedRanges()
+            let deleted = PendingRangeDeletes()
 
             for count, range in List.indexed ranges do
                 deleted.Add range
@@ -53,8 +53,8 @@ let private order =
 
             for round in rounds do
                 for key in round do
-                    let slot, known = pending.Slot key.Memory
-                    Expect.equal known (Set.contains key touched) $"{key} is known"
+                    let slot, exists = pending.GetOrAddSlot key.Memory
+                    Expect.equal exists (Set.contains key touched) $"{key} is known"
                     Expect.equal (Translation.bytes pending[slot].Key) key "the slot's key"
                     touched <- Set.add key touched
 
@@ -73,7 +73,7 @@ let private forgotten =
             let slots = Seq.initInfinite (fun i -> pending.SlotAt(first + i)) |> Seq.takeWhile (fun slot -> slot >= 0)
             [ for slot in slots -> text pending[slot].Key ]
 
-        let touch keys = [ for key in keys -> (let _, known = pending.Slot(bytes key) in known) ]
+        let touch keys = [ for key in keys -> (let _, exists = pending.GetOrAddSlot(bytes key) in exists) ]
         touch [ "d"; "b"; "c"; "a" ] |> ignore
         pending.Delete(interval "b" "d")
         Expect.equal (touched ()) [ "a"; "d" ] "the others"

@@ -13,11 +13,11 @@ open Regatta.Testing
 let private header number = RecordHeader(number, number, 1L)
 let private utf8 (key: string) = Encoding.UTF8.GetBytes key
 
-let private find (recent: RecentHeaders) (key: string) =
+let private find (recent: RecordHeaderCache) (key: string) =
     let mutable found = RecordHeader()
     if recent.TryGet(ReadOnlySpan(utf8 key), &found) then Some found else None
 
-let private put (recent: RecentHeaders) (key: string) (number: int64) =
+let private put (recent: RecordHeaderCache) (key: string) (number: int64) =
     let written = header number
     recent.Put(ReadOnlySpan(utf8 key), &written)
 
@@ -29,7 +29,7 @@ let tests =
         [ testCase "contain the last put, and never an older one"
           <| fun () ->
               let random = Random Seed.current
-              let recent = RecentHeaders()
+              let recent = RecordHeaderCache()
               let stored = Dictionary<string, int64>()
 
               for step in 1L .. int64 (Scale.pick 100_000 100_000) do
@@ -58,7 +58,7 @@ let tests =
           testCase "do not contain a key that was removed after two puts, whatever its slot"
           <| fun () ->
               for number in 1..1_000 do
-                  let recent = RecentHeaders()
+                  let recent = RecordHeaderCache()
                   put recent $"key{number}" 1L
                   put recent $"key{number}" 2L
                   recent.Remove(ReadOnlySpan(utf8 $"key{number}"))
@@ -66,18 +66,18 @@ let tests =
 
           testCase "contain nearly all of a thousand keys that are written repeatedly"
           <| fun () ->
-              let recent = RecentHeaders()
+              let recent = RecordHeaderCache()
 
               for _ in 1..3 do
                   for key in 1..1000 do
                       put recent $"key{key}" (int64 key)
 
-              let there = List.sumBy (fun key -> if (find recent $"key{key}").IsSome then 1 else 0) [ 1..1000 ]
-              Expect.isGreaterThan there 850 "of 1000"
+              let cachedCount = List.sumBy (fun key -> if (find recent $"key{key}").IsSome then 1 else 0) [ 1..1000 ]
+              Expect.isGreaterThan cachedCount 850 "of 1000"
 
           testCase "long keys are not kept"
           <| fun () ->
-              let recent = RecentHeaders()
+              let recent = RecordHeaderCache()
               put recent (String('k', 63)) 1L
               put recent (String('k', 64)) 1L
               Expect.isSome (find recent (String('k', 63))) "63 bytes"
@@ -87,7 +87,7 @@ let tests =
           <| fun () ->
               // More keys than there is room for, so that the tables push each other out.
               let write (table: int) =
-                  let recent = RecentHeaders()
+                  let recent = RecordHeaderCache()
                   let last = Array.zeroCreate<int64> 60_000
                   let random = Random(Seed.current + table)
                   let mutable found = 0
@@ -111,11 +111,11 @@ let tests =
 
           testCase "treat a key as new after it was deleted, alone or with a range"
           <| fun () ->
-              for range in [ single "b"; interval "a" "c"; everything ] do
+              for range in [ single "b"; interval "a" "c"; allKeys ] do
                   let table = TableUnderTest()
                   table.Apply [ Build.put "a" "value"; Build.put "b" "value" ] |> ignore
-                  table.One(Build.put "b" "value") |> ignore
-                  table.One(delete range) |> ignore
-                  table.One(Build.put "b" "value") |> ignore
+                  table.ApplyOne(Build.put "b" "value") |> ignore
+                  table.ApplyOne(delete range) |> ignore
+                  table.ApplyOne(Build.put "b" "value") |> ignore
                   let _, numbers, _ = table.Content |> List.find (fun (key, _, _) -> key = "b")
                   Expect.equal numbers (5L, 5L, 1L) $"after {range}" ]

@@ -27,7 +27,7 @@ type private Leader(script: Command list) =
 
     do
         for command in script do
-            table.One(Translation.command command) |> ignore
+            table.ApplyOne(Translation.command command) |> ignore
             states.Add(table.Content, table.Applied.Chain)
 
             for struct (_, part, record) in table.Memory.Changes table.Applied.Revision do
@@ -45,16 +45,16 @@ let private deliveries =
         let! script = Generate.script 12
         let revision = int64 script.Length
 
-        let one =
+        let delivery =
             gen {
                 let! before = Gen.choose64 (0L, revision)
                 let! count = Gen.choose (0, 5)
-                let! isOurs = Gen.frequency [ 9, Gen.constant true; 1, Gen.constant false ]
-                return { Before = before; Count = count; IsOurs = isOurs }
+                let! isSameIncarnation = Gen.frequency [ 9, Gen.constant true; 1, Gen.constant false ]
+                return { Before = before; Count = count; IsOurs = isSameIncarnation }
             }
 
         let! length = Gen.choose (0, 25)
-        let! deliveries = Gen.listOfLength length one
+        let! deliveries = Gen.listOfLength length delivery
         return script, deliveries
     }
 
@@ -66,7 +66,7 @@ let private deliver (leader: Leader) (follower: TableUnderTest) delivery =
     let commands = leader.Batch(delivery.Before, delivery.Count)
     let before = follower.Applied.Revision
     let follows = delivery.IsOurs && delivery.Before = before
-    let result = wanted<ReplicatedResult>(follower.One(batchOf incarnation delivery.Before commands))
+    let result = resultAs<ReplicatedResult>(follower.ApplyOne(batchOf incarnation delivery.Before commands))
     Expect.equal result.IsApplied follows $"{delivery} at revision {before}"
     Expect.equal result.Revision follower.Applied.Revision "the revision that it tells"
     Expect.equal follower.Applied.Revision (if follows then before + int64 (Seq.length commands) else before) "the revision"
@@ -92,14 +92,14 @@ let private history =
           let follower = TableUnderTest()
           let first = batch 0L [ put "a" "1"; put "b" "1" ]
           let results = follower.Apply [ first; first; batch 2L [ put "a" "2" ]; batch 2L [ put "a" "3" ]; put "c" "1" ]
-          let seen = [ for result in List.take 4 results -> (wanted<ReplicatedResult> result).IsApplied, result.Revision ]
+          let seen = [ for result in List.take 4 results -> (resultAs<ReplicatedResult> result).IsApplied, result.Revision ]
           Expect.equal seen [ true, 2L; false, 2L; true, 3L; false, 3L ] "applied"
           Expect.equal follower.Content [ "a", (1L, 3L, 2L), "2"; "b", (2L, 2L, 1L), "1"; "c", (4L, 4L, 1L), "1" ] "content")
 
       testCase "is skipped where only the history's id differs" (fun () ->
           let follower = TableUnderTest()
           let elsewhere = Incarnation(Guid "00000000-0000-0000-0000-000000000001", incarnation.Number)
-          let result = wanted<ReplicatedResult>(follower.One(batchOf elsewhere 0L [ put "a" "1" ]))
+          let result = resultAs<ReplicatedResult>(follower.ApplyOne(batchOf elsewhere 0L [ put "a" "1" ]))
           Expect.isFalse result.IsApplied "applied"
           Expect.isEmpty follower.Content "content") ]
 
@@ -108,19 +108,19 @@ let private oneOfEach () =
 
 let private encoding =
     [ testCase "is decoded as it was encoded, and has the computed size" (fun () ->
-          let whole = payload [ oneOfEach () ]
-          Expect.sequenceEqual ((payload (Decoded.entry whole)).ToArray()) (whole.ToArray()) "read and written again"
-          Expect.equal (EntryWriter.Measure(oneOfEach ())) (int64 (whole.Length - EntryWriter.HeaderBytes)) "the measure"
+          let encoded = payload [ oneOfEach () ]
+          Expect.sequenceEqual ((payload (Decoded.entry encoded)).ToArray()) (encoded.ToArray()) "read and written again"
+          Expect.equal (EntryWriter.Measure(oneOfEach ())) (int64 (encoded.Length - EntryWriter.HeaderBytes)) "the measure"
 
           Expect.sequenceEqual
-              ((ProposalEncoding.Encode(ProposalEncoding.Decode(ProposalEncoding.Encode(oneOfEach ())))).ToArray())
-              ((ProposalEncoding.Encode(oneOfEach ())).ToArray())
+              ((ForwardedCommandEncoding.Encode(ForwardedCommandEncoding.Decode(ForwardedCommandEncoding.Encode(oneOfEach ())))).ToArray())
+              ((ForwardedCommandEncoding.Encode(oneOfEach ())).ToArray())
               "as a proposal"
 
-          match Decoded.entry whole with
-          | [ :? ReplicatedBatch as back ] ->
-              Expect.equal (back.Incarnation, back.Before) (incarnation, 300L) "life and revision"
-              Expect.equal back.Commands.Length 4 "commands"
+          match Decoded.entry encoded with
+          | [ :? ReplicatedBatch as decoded ] ->
+              Expect.equal (decoded.Incarnation, decoded.BaseRevision) (incarnation, 300L) "life and revision"
+              Expect.equal decoded.Commands.Length 4 "commands"
           | other -> failtestf "%A" other)
 
       testCase "has the format of the golden file" (fun () ->
@@ -128,17 +128,17 @@ let private encoding =
           Expect.sequenceEqual ((payload (Decoded.entry golden)).ToArray()) (golden.ToArray()) "read and written again")
 
       testCase "that is truncated anywhere is refused" (fun () ->
-          let whole = payload [ oneOfEach () ]
+          let encoded = payload [ oneOfEach () ]
 
-          for length in 1 .. whole.Length - 1 do
-              refuses "Raft entry" (fun () -> Decoded.entry (whole.Slice(0, length)) |> ignore))
+          for length in 1 .. encoded.Length - 1 do
+              refuses "Raft entry" (fun () -> Decoded.entry (encoded.Slice(0, length)) |> ignore))
 
       testCase "within another one is neither written nor read" (fun () ->
           Expect.throwsT<ArgumentException> (fun () -> payload [ batch 0L [ batch 0L [] ] ] |> ignore) "written"
           // A dummy, the last byte of the batch, turned into the kind of a batch.
-          let whole = (payload [ batch 0L [ DummyCommand() ] ]).ToArray()
-          whole[whole.Length - 1] <- 5uy
-          refuses "a replicated batch holds a command of kind 5" (fun () -> Decoded.entry (ReadOnlyMemory whole) |> ignore)) ]
+          let encoded = (payload [ batch 0L [ DummyCommand() ] ]).ToArray()
+          encoded[encoded.Length - 1] <- 5uy
+          refuses "a replicated batch holds a command of kind 5" (fun () -> Decoded.entry (ReadOnlyMemory encoded) |> ignore)) ]
 
 let private revisions =
     [ Property.test
@@ -162,22 +162,22 @@ let private revisions =
                             if delivery.Count = 5 then put "plain" "too" ]
 
                   let mutable reader = EntryReader(payload commands)
-                  let foretold = reader.RevisionAfter(incarnation, follower.Applied.Revision)
+                  let predicted = reader.GetMaxRevisionAfter(incarnation, follower.Applied.Revision)
                   follower.Apply commands |> ignore
-                  Expect.equal follower.Applied.Revision foretold "the revision") ]
+                  Expect.equal follower.Applied.Revision predicted "the revision") ]
 
 let private install: InstallCommand =
     InstallCommand(incarnation, 300L, ChainHash(UInt128.op_Implicit 7UL), UInt128.op_Implicit 9UL)
 
 let private installing =
     [ testCase "is decoded as it was encoded, and has the computed size" (fun () ->
-          let whole = payload [ install ]
-          Expect.equal (EntryReader.ReadInstall whole) install "read from its entry"
-          Expect.equal (ProposalEncoding.Decode(ProposalEncoding.Encode install)) (install :> TableCommand) "as a proposal"
-          Expect.equal (EntryWriter.Measure install) (int64 (whole.Length - EntryWriter.HeaderBytes)) "the measure"
+          let encoded = payload [ install ]
+          Expect.equal (EntryReader.ReadInstall encoded) install "read from its entry"
+          Expect.equal (ForwardedCommandEncoding.Decode(ForwardedCommandEncoding.Encode install)) (install :> TableCommand) "as a proposal"
+          Expect.equal (EntryWriter.Measure install) (int64 (encoded.Length - EntryWriter.HeaderBytes)) "the measure"
 
-          for length in EntryWriter.HeaderBytes + 1 .. whole.Length - 1 do
-              refuses "Raft entry" (fun () -> EntryReader.ReadInstall(whole.Slice(0, length)) |> ignore))
+          for length in EntryWriter.HeaderBytes + 1 .. encoded.Length - 1 do
+              refuses "Raft entry" (fun () -> EntryReader.ReadInstall(encoded.Slice(0, length)) |> ignore))
 
       testCase "has the format of the golden file" (fun () ->
           Expect.equal (EntryReader.ReadInstall(Golden.check "install-v1.bin" (payload [ install ]))) install "read from the file")
@@ -194,7 +194,7 @@ let private installing =
       testCase "leads from lower revisions to its own, and applies to no other table" (fun () ->
           let behind (incarnation: Regatta.Core.Incarnation) (revision: int64) =
               let mutable reader = EntryReader(payload [ install ])
-              reader.RevisionAfter(incarnation, revision)
+              reader.GetMaxRevisionAfter(incarnation, revision)
 
           Expect.equal (behind incarnation 0L, behind incarnation 299L) (300L, 300L) "ahead"
           Expect.equal (behind incarnation 300L, behind incarnation 301L) (300L, 301L) "reached"

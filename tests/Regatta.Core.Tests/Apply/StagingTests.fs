@@ -10,9 +10,9 @@ open Regatta.Core.Codecs
 open Regatta.Core.Tests.Build
 open Regatta.Testing
 
-let private slot3 = Staging(3, 64L, 64L)
-let private stage = ReleaseCommand(incarnation, 0L, 64L, Staging(0, 64L, 0L))
-let private applies (table: TableUnderTest) (command: TableCommand) = (wanted<ReplicatedResult>(table.One command)).IsApplied
+let private slot3 = StagedRevisionScheme(3, 64L, 64L)
+let private stage = ReleaseCommand(incarnation, 0L, 64L, StagedRevisionScheme(0, 64L, 0L))
+let private applies (table: TableUnderTest) (command: TableCommand) = (resultAs<ReplicatedResult>(table.ApplyOne command)).IsApplied
 
 let private release before revision retracts =
     ReleaseCommand(
@@ -20,20 +20,20 @@ let private release before revision retracts =
         before,
         revision,
         slot3,
-        Retracts = retracts,
-        Records = ImmutableArray.Create(HiddenRecord(5L, bytes $"r{revision}")),
+        RevertsAbortedRelease = retracts,
+        HiddenRecords = ImmutableArray.Create(HiddenRecord(5L, bytes $"r{revision}")),
         Operations = ImmutableArray.Create(putOp "k" $"v{revision}", deleteOp (single "old"))
     )
 
 /// A ring in slot 3, at revision 70.
 let private ring () =
-    let table = TableUnderTest ours
+    let table = TableUnderTest localSite
     table.Apply [ put "old" "1"; stage; release 64L 70L false ] |> ignore
     table
 
 let private hidden (table: TableUnderTest) =
     use view = table.Store.OpenView()
-    text (view.GetHidden 5L)
+    text (view.GetHiddenRecord 5L)
 
 let private commands =
     gen {
@@ -50,18 +50,18 @@ let private commands =
                 incarnation,
                 n[0],
                 n[1],
-                Staging(slot, n[2], n[3]),
-                Retracts = retracts,
-                Epoch = SiteEpoch(n[4], ours, theirs),
-                Records = records.ToImmutableArray(),
+                StagedRevisionScheme(slot, n[2], n[3]),
+                RevertsAbortedRelease = retracts,
+                Epoch = SiteEpoch(n[4], localSite, remoteSite),
+                HiddenRecords = records.ToImmutableArray(),
                 Operations = operations.ToImmutableArray()
             )
     }
 
 let private fields (command: ReleaseCommand) =
-    (command.Incarnation, command.Before, command.Revision, command.Staging, command.Retracts, command.Epoch),
-    [ for record in command.Records -> record.Id, text record.Value ],
-    Decoded.command (doing command.Operations)
+    (command.Incarnation, command.BaseRevision, command.Revision, command.Staging, command.RevertsAbortedRelease, command.Epoch),
+    [ for record in command.HiddenRecords -> record.Id, text record.Value ],
+    Decoded.command (txnOf command.Operations)
 
 let private encoding =
     [ Property.test
@@ -77,7 +77,8 @@ let private encoding =
       testCase "has the format of the golden file" (fun () -> Golden.check "release-v1.bin" (payload [ release 70L 134L true ]) |> ignore)
 
       testCase "is refused with a slot that does not exist" (fun () ->
-          refuses "slot 32" (fun () -> Decoded.entry (payload [ ReleaseCommand(incarnation, 0L, 64L, Staging(32, 1L, 1L)) ]) |> ignore))
+          refuses "slot 32" (fun () ->
+              Decoded.entry (payload [ ReleaseCommand(incarnation, 0L, 64L, StagedRevisionScheme(32, 1L, 1L)) ]) |> ignore))
 
       testCase "is refused when truncated anywhere" (fun () ->
           let entry = payload [ release 70L 134L true ]
@@ -93,7 +94,7 @@ let private applying =
       testCase "is skipped if it is repeated, late, early, not above the table, or for another incarnation" (fun () ->
           let table = ring ()
           let foreign = ReleaseCommand(Incarnation(incarnation.History, 99L), 70L, 134L, slot3)
-          let stagesAgain = ReleaseCommand(incarnation, 1L, 128L, Staging(0, 128L, 0L))
+          let stagesAgain = ReleaseCommand(incarnation, 1L, 128L, StagedRevisionScheme(0, 128L, 0L))
 
           for command in
               [ release 64L 70L true; release 64L 134L true; release 134L 198L true; release 70L 70L true; foreign; stagesAgain ] do
@@ -107,28 +108,32 @@ let private applying =
           Expect.equal (table.Applied.Revision, table.Applied.Compacted) (198L, 134L) "revision and compacted revision"
           let ordinary = tableAfter [ put "k" "v"; CompactCommand 1L ]
           let staged = tableAfter [ put "k" "v"; CompactCommand 1L; stage ]
-          Expect.equal [ for one in [ table; ordinary; staged ] -> one.Store.Retracted ] [ 134L; 0L; 0L ] "a compaction is no retraction")
+
+          Expect.equal
+              [ for candidate in [ table; ordinary; staged ] -> candidate.Store.MinWatchRevision ]
+              [ 134L; 0L; 0L ]
+              "a compaction is no retraction")
 
       testCase "does not stage a table that has leases, or has reached its revision" (fun () ->
           let leased, busy = TableUnderTest(), TableUnderTest()
-          leased.One(GrantLeaseCommand(1L, 60L)) |> ignore
+          leased.ApplyOne(GrantLeaseCommand(1L, 60L)) |> ignore
           busy.Apply(List.replicate 64 (put "k" "v")) |> ignore
           Expect.equal (applies leased stage, applies busy stage) (false, false) "staged"
-          leased.One(RevokeLeaseCommand(1L, 0L, 0L)) |> ignore
+          leased.ApplyOne(RevokeLeaseCommand(1L, 0L, 0L)) |> ignore
           Expect.isTrue (applies leased stage) "staged after the lease has ended")
 
       testCase "keeps client writes and leases out until the table is ordinary again" (fun () ->
           let table = ring ()
 
-          for result in table.Apply [ put "k" "v"; delete everything; doing [ putOp "k" "v" ]; GrantLeaseCommand(1L, 60L) ] do
-              Expect.equal (wanted<NotLeadingResult> result).Revision 70L "the revision"
+          for result in table.Apply [ put "k" "v"; delete allKeys; txnOf [ putOp "k" "v" ]; GrantLeaseCommand(1L, 60L) ] do
+              Expect.equal (resultAs<NotLeaderSiteResult> result).Revision 70L "the revision"
 
-          Expect.isTrue (applies table (ReleaseCommand(incarnation, 70L, 134L, Staging()))) "unstaged"
+          Expect.isTrue (applies table (ReleaseCommand(incarnation, 70L, 134L, StagedRevisionScheme()))) "unstaged"
           Expect.isFalse (applies table (release 134L 198L false)) "a release to an ordinary table"
-          Expect.equal (wanted<PutResult>(table.One(put "k" "v"))).Revision 135L "the next write")
+          Expect.equal (resultAs<PutResult>(table.ApplyOne(put "k" "v"))).Revision 135L "the next write")
 
       testCase "keeps breaks and epochs in the ring's slot, at follower sites too" (fun () ->
-          let leader, follower, epoch = ring (), TableUnderTest theirs, SiteEpoch(1L, theirs, ours)
+          let leader, follower, epoch = ring (), TableUnderTest remoteSite, SiteEpoch(1L, remoteSite, localSite)
 
           let results =
               leader.Apply [ BreakCommand(1000L, SiteEpoch(), incarnation); release 1030L 1094L true; EpochCommand(epoch, incarnation) ]
@@ -154,24 +159,24 @@ let private applying =
 
       testCase "counts toward an entry's last revision, also after replicated epochs and breaks" (fun () ->
           let batch before (command: TableCommand) = ReplicatedBatch(incarnation, before, ImmutableArray.Create command) :> TableCommand
-          let epoch = EpochCommand(SiteEpoch(1L, theirs, ours), incarnation)
+          let epoch = EpochCommand(SiteEpoch(1L, remoteSite, localSite), incarnation)
 
           let entry =
               [ batch 0L epoch; batch 1L (BreakCommand(1000L, SiteEpoch(), incarnation)); batch 1000L (release 1000L 6406L false) ]
 
           let mutable reader = EntryReader(payload entry)
-          let predicted = reader.RevisionAfter(incarnation, 0L)
+          let predicted = reader.GetMaxRevisionAfter(incarnation, 0L)
           Expect.equal (predicted, (List.last (TableUnderTest().Apply entry)).Revision) (6406L, 6406L) "predicted and applied") ]
 
 let private numbers =
     testCase
         "a ring owns the staged table's revisions up to its fork and then those of its slot, and shows its first as the fork"
         (fun () ->
-            let ring, staged, revisions = Staging(3, 64L, 128L), Staging(0, 64L, 0L), [ 62L .. 200L ]
-            Expect.equal (List.filter ring.Owns revisions) [ 62L; 63L; 64L; 128L; 134L; 198L ] "owned"
+            let ring, staged, revisions = StagedRevisionScheme(3, 64L, 128L), StagedRevisionScheme(0, 64L, 0L), [ 62L .. 200L ]
+            Expect.equal (List.filter ring.OwnsRevision revisions) [ 62L; 63L; 64L; 128L; 134L; 198L ] "owned"
             Expect.equal (List.filter ring.CanWatchFrom [ 100L .. 195L ]) [ 128L; 129L; 134L; 135L ] "starts of watches"
-            Expect.all revisions (fun revision -> Staging().Owns revision) "an ordinary table"
-            Expect.equal (ring.Shown 134L, ring.Shown 198L, staged.Shown 64L) (128L, 198L, 64L) "shown"
-            Expect.equal (ring.Stored 128L, ring.Stored 198L, staged.Stored 0L) (134L, 198L, 0L) "stored")
+            Expect.all revisions (fun revision -> StagedRevisionScheme().OwnsRevision revision) "an ordinary table"
+            Expect.equal (ring.ToClientRevision 134L, ring.ToClientRevision 198L, staged.ToClientRevision 64L) (128L, 198L, 64L) "shown"
+            Expect.equal (ring.ToStoredRevision 128L, ring.ToStoredRevision 198L, staged.ToStoredRevision 0L) (134L, 198L, 0L) "stored")
 
 let tests = TestList([ testList "a release command" (encoding @ applying); numbers ], Normal)

@@ -13,9 +13,9 @@ open Regatta.Testing
 /// A table whose second revision has an effect of every kind, and that revision's parts.
 let private everyKind () =
     let table = TableUnderTest()
-    table.One(doing [ for key in [ "a"; "b"; "c"; "d" ] -> putOp key key ]) |> ignore
+    table.ApplyOne(txnOf [ for key in [ "a"; "b"; "c"; "d" ] -> putOp key key ]) |> ignore
 
-    table.One(doing [ putOp "new" "1"; putOp "a" "2"; deleteOp (single "d"); deleteOp (interval "b" "d"); rangeOp everything ])
+    table.ApplyOne(txnOf [ putOp "new" "1"; putOp "a" "2"; deleteOp (single "d"); deleteOp (interval "b" "d"); rangeOp allKeys ])
     |> ignore
 
     table, [ for struct (_, _, record) in table.Memory.Changes 2L -> ReadOnlyMemory record ]
@@ -24,12 +24,12 @@ let private record () = everyKind () |> snd |> List.head
 
 let private describe (change: Change) =
     match change with
-    | :? Change.Put as put -> $"put {text put.Key}={text put.Value} {put.CreateRevision}/{put.Version} for {put.Replaced}"
-    | :? Change.Delete as delete -> $"delete {text delete.Key} of {delete.Replaced}"
-    | :? Change.DeleteRange as delete -> $"delete {text delete.Range.Start}..{text delete.Range.End} {delete.Removed}"
+    | :? Change.Put as put -> $"put {text put.Key}={text put.Value} {put.CreateRevision}/{put.Version} for {put.PrevModRevision}"
+    | :? Change.Delete as delete -> $"delete {text delete.Key} of {delete.PrevModRevision}"
+    | :? Change.DeleteRange as delete -> $"delete {text delete.Range.Start}..{text delete.Range.End} {delete.DeletedCount}"
     | other -> failtestf "a %s" (other.GetType().Name)
 
-let private keyOf (removed: RemovedKey) = text removed.Key, removed.Replaced
+let private keyOf (removed: RemovedKey) = text removed.Key, removed.PrevModRevision
 
 let private lastRecord (table: TableUnderTest) =
     let struct (_, _, record) = table.Memory.Changes table.Applied.Revision |> Array.head
@@ -59,26 +59,26 @@ let private reading =
           let last () = (lastRecord table).Changes |> Seq.map describe |> List.ofSeq
 
           for command in [ put "a" "1"; put "a" "2"; put "b" "3" ] do
-              table.One command |> ignore
+              table.ApplyOne command |> ignore
 
-          table.One(doing [ putOp "a" "4"; putOp "a" "5"; deleteOp (single "a"); putOp "a" "6"; putOp "b" "7" ]) |> ignore
+          table.ApplyOne(txnOf [ putOp "a" "4"; putOp "a" "5"; deleteOp (single "a"); putOp "a" "6"; putOp "b" "7" ]) |> ignore
 
           Expect.equal
               (last ())
               [ "put a=4 1/3 for 2"; "put a=5 1/4 for 4"; "delete a of 4"; "put a=6 4/1 for 0"; "put b=7 3/2 for 3" ]
               "changes of the transaction"
 
-          table.One(delete (single "b")) |> ignore
+          table.ApplyOne(delete (single "b")) |> ignore
           Expect.equal (last ()) [ "delete b of 4" ] "a delete")
 
       testCase "records that the changelog may lose are saved with the change that replaces them" (fun () ->
           let table = TableUnderTest()
 
-          for command in [ doing [ putOp "a" "old"; putOp "b" "older" ]; put "c" "1"; put "c" "2"; put "c" "3" ] do
-              table.One command |> ignore
+          for command in [ txnOf [ putOp "a" "old"; putOp "b" "older" ]; put "c" "1"; put "c" "2"; put "c" "3" ] do
+              table.ApplyOne command |> ignore
 
-          let last = txn [] [ putOp "a" "new"; deleteOp everything ] []
-          table.One(TxnCommand(last.Compares, last.Success, last.Failure, Origin = CommandOrigin("alice", 5L))) |> ignore
+          let last = txn [] [ putOp "a" "new"; deleteOp allKeys ] []
+          table.ApplyOne(TxnCommand(last.Compares, last.Success, last.Failure, Origin = CommandOrigin("alice", 5L))) |> ignore
 
           let parts =
               [ for struct (_, part, record) in table.Memory.Changes 5L do
@@ -86,8 +86,8 @@ let private reading =
 
           let saved =
               parts
-              |> Seq.collect ChangeCodec.ReadSaved
-              |> Seq.map (fun one -> text one.Key, text one.Value, one.Header)
+              |> Seq.collect ChangeCodec.ReadPreviousValues
+              |> Seq.map (fun entry -> text entry.Key, text entry.Value, entry.Header)
               |> List.ofSeq
 
           let header = RecordHeader(1L, 1L, 1L)
@@ -96,7 +96,7 @@ let private reading =
       testCase "the origin is in the revision's first record, outside its changes and its chain hash" (fun () ->
           let recordOf (command: TableCommand) =
               let table = TableUnderTest()
-              table.One command |> ignore
+              table.ApplyOne command |> ignore
               let struct (_, _, record) = Seq.exactlyOne (table.Memory.Changes 1L)
               record
 
@@ -106,9 +106,9 @@ let private reading =
               let plain, signed = recordOf (DummyCommand()), recordOf (DummyCommand(Origin = origin))
               Expect.equal (Option.ofObj (ChangeCodec.ReadOrigin signed)) (Some origin) "the origin"
               Expect.isNull (ChangeCodec.ReadOrigin plain) "no origin"
-              Expect.equal (ChangeCodec.ReadChain signed) (ChangeCodec.ReadChain plain) "the chain hash"
+              Expect.equal (ChangeCodec.ReadChainHash signed) (ChangeCodec.ReadChainHash plain) "the chain hash"
               Expect.isEmpty (ChangeCodec.Read signed).Changes "changes"
-              Expect.isFalse (ChangeCodec.ReadPrevious(ReadOnlySpan signed).HasValue) "it is a history break"
+              Expect.isFalse (ChangeCodec.ReadPreviousRevision(ReadOnlySpan signed).HasValue) "it is a history break"
               signed[signed.Length - 1] <- 255uy
               Expect.throwsT<IO.InvalidDataException> (fun () -> ChangeCodec.Read signed |> ignore) "a damaged length")
 
@@ -127,15 +127,15 @@ let private reading =
 
           let saved =
               [ for struct (_, part, record) in table.Memory.Changes(2L * int64 count + 1L) do
-                    if part > 0 then yield! ChangeCodec.ReadSaved(ReadOnlyMemory record) ]
+                    if part > 0 then yield! ChangeCodec.ReadPreviousValues(ReadOnlyMemory record) ]
 
           Expect.equal saved.Length count "values")
 
       testCase "operations without effect are not recorded" (fun () ->
           let table = TableUnderTest()
 
-          for command in [ delete (single "k"); delete everything; doing []; DummyCommand(); doing [ deleteOp (single "k") ] ] do
-              table.One command |> ignore
+          for command in [ delete (single "k"); delete allKeys; txnOf []; DummyCommand(); txnOf [ deleteOp (single "k") ] ] do
+              table.ApplyOne command |> ignore
               Expect.isEmpty (lastRecord table).Changes $"changes of {command}"
 
           Expect.equal table.Applied.Revision 5L "each has its revision")
@@ -144,11 +144,11 @@ let private reading =
           let table = TableUnderTest()
           let keys = [ for i in 1..300 -> i.ToString "d4" + String('k', 1000) ]
           table.Apply [ for key in keys -> put key "v" ] |> ignore
-          table.One(delete everything) |> ignore
+          table.ApplyOne(delete allKeys) |> ignore
           let all = [ for struct (_, part, record) in table.Memory.Changes 301L -> part, record ]
 
           let parts =
-              all |> List.filter (fun (part, record) -> ChangeCodec.IsWanted(part, ReadOnlySpan record, ChangeParts.RemovedKeys))
+              all |> List.filter (fun (part, record) -> ChangeCodec.MatchesFilter(part, ReadOnlySpan record, ChangeParts.RemovedKeys))
 
           let removed = parts |> List.tail |> List.map (fun (_, record) -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory record))
           Expect.equal (List.map fst all) [ 0 .. all.Length - 1 ] "parts, with those that save the older half of the records"
@@ -161,8 +161,8 @@ let private reading =
       testCase "a range delete whose last key fills a part has no empty part after it" (fun () ->
           let table = TableUnderTest()
           // As long as a part may get.
-          table.One(put (String('k', ChangeWriter.PartBytes)) "v") |> ignore
-          table.One(delete everything) |> ignore
+          table.ApplyOne(put (String('k', ChangeWriter.PartBytes)) "v") |> ignore
+          table.ApplyOne(delete allKeys) |> ignore
           Expect.equal [ for struct (_, part, _) in table.Memory.Changes 2L -> part ] [ 0; 1 ] "the record and one part")
 
       testCase "the formats are those of the golden files" (fun () ->
@@ -179,19 +179,19 @@ let private commands =
           let table = TableUnderTest()
 
           let kindOf command =
-              table.One command |> ignore
+              table.ApplyOne command |> ignore
               (lastRecord table).ToCommand().GetType()
 
-          Expect.equal (kindOf (delete everything)) typeof<DummyCommand> "nothing"
-          Expect.equal (kindOf (doing [ putOp "a" "1"; rangeOp everything ])) typeof<PutCommand> "one put"
-          Expect.equal (kindOf (doing [ putOp "a" "1"; putOp "a" "2" ])) typeof<TxnCommand> "two puts of one key"
+          Expect.equal (kindOf (delete allKeys)) typeof<DummyCommand> "nothing"
+          Expect.equal (kindOf (txnOf [ putOp "a" "1"; rangeOp allKeys ])) typeof<PutCommand> "one put"
+          Expect.equal (kindOf (txnOf [ putOp "a" "1"; putOp "a" "2" ])) typeof<TxnCommand> "two puts of one key"
           Expect.equal (kindOf (delete (single "a"))) typeof<TxnCommand> "a delete")
 
       testCase "two puts of one key are both recorded, so that versions are equal at other sites" (fun () ->
           let table = TableUnderTest()
-          table.One(doing [ putOp "a" "1"; putOp "a" "2" ]) |> ignore
+          table.ApplyOne(txnOf [ putOp "a" "1"; putOp "a" "2" ]) |> ignore
           let copy = TableUnderTest()
-          copy.One((lastRecord table).ToCommand()) |> ignore
+          copy.ApplyOne((lastRecord table).ToCommand()) |> ignore
           Expect.equal copy.Content [ "a", (1L, 1L, 2L), "2" ] "the copy"
           Expect.equal copy.Applied.Chain table.Applied.Chain "chain") ]
 
@@ -209,10 +209,10 @@ let private chain =
 
       testCase "histories with equal data but different changes have different chain hashes" (fun () ->
           let plain = at [ put "a" "1"; put "b" "2" ]
-          Expect.equal (at [ put "a" "1"; doing [ putOp "b" "2" ] ]) plain "a put in a transaction does the same"
+          Expect.equal (at [ put "a" "1"; txnOf [ putOp "b" "2" ] ]) plain "a put in a transaction does the same"
           Expect.notEqual (at [ put "b" "2"; put "a" "1" ]) plain "another order"
           Expect.notEqual (at [ put "a" "1"; put "b" "3" ]) plain "another value"
-          Expect.notEqual (at [ doing [ putOp "a" "1"; putOp "b" "2" ]; DummyCommand() ]) plain "other revisions")
+          Expect.notEqual (at [ txnOf [ putOp "a" "1"; putOp "b" "2" ]; DummyCommand() ]) plain "other revisions")
 
       testCase "the chain hash distinguishes where a key ends and its value starts" (fun () ->
           Expect.notEqual (at [ put "ab" "c" ]) (at [ put "a" "bc" ]) "a byte that changes sides")
@@ -225,11 +225,11 @@ let private chain =
           (fun bit ->
               let table, parts = everyKind ()
               let struct (_, _, first) = table.Memory.Changes 1L |> Array.head
-              let previous = ChangeCodec.ReadChain(ReadOnlyMemory first)
-              Expect.isTrue (ChangeCodec.Continues(previous, 2L, parts.Head)) "as it was written"
-              Expect.isFalse (ChangeCodec.Continues(previous, 3L, parts.Head)) "at another revision"
+              let previous = ChangeCodec.ReadChainHash(ReadOnlyMemory first)
+              Expect.isTrue (ChangeCodec.ContinuesChain(previous, 2L, parts.Head)) "as it was written"
+              Expect.isFalse (ChangeCodec.ContinuesChain(previous, 3L, parts.Head)) "at another revision"
               let turned = withByte (bit / 8) (parts.Head.Span[bit / 8] ^^^ (1uy <<< bit % 8)) parts.Head
-              Expect.isFalse (ChangeCodec.Continues(previous, 2L, turned)) $"bit {bit}")
+              Expect.isFalse (ChangeCodec.ContinuesChain(previous, 2L, turned)) $"bit {bit}")
 
       testCase "a hash is read as it was written" (fun () ->
           let hash = ChainHash.Seed incarnation
@@ -242,25 +242,25 @@ let private refusals =
     [ testCase "a record that is truncated within a change is refused" (fun () ->
           let record = record ()
           // Truncating a record after a complete change gives a valid record: the store protects the length.
-          let whole = [ 17; 17 + 9; 17 + 9 + 8; 17 + 9 + 8 + 4 ]
+          let validLengths = [ 17; 17 + 9; 17 + 9 + 8; 17 + 9 + 8 + 4 ]
 
           for length in 0 .. record.Length - 1 do
-              if not (List.contains length whole) then
+              if not (List.contains length validLengths) then
                   refuses "Changelog record" (fun () -> ChangeCodec.Read(record.Slice(0, length)) |> ignore))
 
       testCase "an unknown format is refused" (fun () ->
           refuses "format 9 is unknown" (fun () -> ChangeCodec.Read(withByte 0 9uy (record ())) |> ignore)
-          refuses "format 9 is unknown" (fun () -> ChangeCodec.ReadChain(withByte 0 9uy (record ())) |> ignore)
+          refuses "format 9 is unknown" (fun () -> ChangeCodec.ReadChainHash(withByte 0 9uy (record ())) |> ignore)
           refuses "format 0 is unknown" (fun () -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory [| 0uy |]) |> ignore))
 
       testCase "an unknown kind of change is refused" (fun () ->
           refuses "unknown kind of change 9" (fun () -> ChangeCodec.Read(withByte 17 9uy (record ())) |> ignore))
 
       testCase "a revision or position out of range is refused" (fun () ->
-          let most = [ yield! List.replicate 9 0xffuy; 1uy ]
-          let put = [ 2uy; yield! List.replicate 16 0uy; 1uy; 0uy; 0uy; yield! most; 1uy ]
+          let maxVarint = [ yield! List.replicate 9 0xffuy; 1uy ]
+          let put = [ 2uy; yield! List.replicate 16 0uy; 1uy; 0uy; 0uy; yield! maxVarint; 1uy ]
           refuses "out of range" (fun () -> ChangeCodec.Read(ReadOnlyMemory(Array.ofList put)) |> ignore)
-          refuses "out of range" (fun () -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory(Array.ofList (2uy :: most))) |> ignore))
+          refuses "out of range" (fun () -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory(Array.ofList (2uy :: maxVarint))) |> ignore))
 
       Property.test
           "a damaged record is refused or read as other changes, never an unexpected error"

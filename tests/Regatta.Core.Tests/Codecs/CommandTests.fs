@@ -54,9 +54,9 @@ let private others =
           match record [ put; Change.Delete(bytes "b", 2L); Change.DeleteRange(interval "c" "d", 4L) ] with
           | :? TxnCommand as sent ->
               match List.ofSeq sent.Success with
-              | [ :? TxnOp.Put as put; :? TxnOp.DeleteRange as one; :? TxnOp.DeleteRange as range ] ->
+              | [ :? TxnOp.Put as put; :? TxnOp.DeleteRange as singleKey; :? TxnOp.DeleteRange as range ] ->
                   Expect.isFalse put.WantPrevious "a put"
-                  Expect.equal (one.WantPrevious, one.WantCount) (false, false) "a key that is deleted"
+                  Expect.equal (singleKey.WantPrevious, singleKey.WantCount) (false, false) "a key that is deleted"
                   Expect.equal (range.WantPrevious, range.WantCount) (false, false) "a range that is deleted"
               | other -> failtestf "%A" other
           | other -> failtestf "%A" other) ]
@@ -69,18 +69,18 @@ let private numbers =
     [ testCase "negative numbers cannot be encoded, and are not written as large ones" (fun () ->
           let before = Incarnation(incarnation.History, -1L)
           refused "an installation's revision" (install -1L)
-          refused "an epoch" (EpochCommand(SiteEpoch(-1L, ours, ours), incarnation))
+          refused "an epoch" (EpochCommand(SiteEpoch(-1L, localSite, localSite), incarnation))
           refused "a time" (DummyCommand(Origin = CommandOrigin("", -1L)))
           refused "where a batch begins" (batch -1L)
           refused "an installation's life" (InstallCommand(before, 1L, ChainHash(UInt128.One), UInt128.One))
           refused "a batch's life" (ReplicatedBatch(before, 1L, [||].ToImmutableArray())))
 
       testCase "commands without keys are decoded as they were encoded, and have the computed size and highest revision" (fun () ->
-          let epoch = SiteEpoch(300L, ours, theirs)
+          let epoch = SiteEpoch(300L, localSite, remoteSite)
 
           let commands: (TableCommand * int64) list =
               [ EpochCommand(epoch, incarnation), 74L
-                BreakCommand(1_000L, epoch, incarnation, After = 200L), 1_064L
+                BreakCommand(1_000L, epoch, incarnation, PreviousBreakRevision = 200L), 1_064L
                 GrantLeaseCommand(-300L, 200L), 10L
                 RevokeLeaseCommand(-300L, 200L, 20_000L), 11L
                 CompactCommand 300L, 10L ]
@@ -90,14 +90,14 @@ let private numbers =
               Expect.equal (Decoded.entry entry) [ command ] "decoded"
               Expect.equal (int (EntryWriter.Measure command)) (entry.Length - EntryWriter.HeaderBytes) $"the size of {command}"
               let mutable reader = EntryReader entry
-              Expect.equal (reader.RevisionAfter(incarnation, 10L)) highest $"the revision after {command}")
+              Expect.equal (reader.GetMaxRevisionAfter(incarnation, 10L)) highest $"the revision after {command}")
 
       testCase "another format version is reported as missing, older or newer" (fun () ->
-          Expect.isNull (FormatVersion.Mismatch("it", FormatVersion.Current)) "the current one"
+          Expect.isNull (FormatVersion.DescribeMismatch("it", FormatVersion.Current)) "the current one"
 
           for version, words in
               [ 0, "it states no"; FormatVersion.Current - 1, "it has the older"; FormatVersion.Current + 1, "it has the newer" ] do
-              Expect.stringStarts (nonNull (FormatVersion.Mismatch("it", version))) words "the message")
+              Expect.stringStarts (nonNull (FormatVersion.DescribeMismatch("it", version))) words "the message")
 
       testCase "a batch within a batch is refused" (fun () ->
           let nested = ReplicatedBatch(incarnation, 1L, [| batch 1L :> TableCommand |].ToImmutableArray())
@@ -106,10 +106,14 @@ let private numbers =
               Expect.stringContains e.Message "A replicated batch holds a ReplicatedBatch" "the sentence"))
 
       testCase "errors about damage name the damaged part" (fun () ->
-          let told (read: unit -> unit) (name: string) = Expect.throwsC read (fun e -> Expect.stringContains e.Message name "the name")
+          let expectNamed (read: unit -> unit) (name: string) =
+              Expect.throwsC read (fun e -> Expect.stringContains e.Message name "the name")
 
-          told (fun () -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory [||]) |> ignore) "Changelog part"
-          told (fun () -> ChangeCodec.ReadChain(ReadOnlyMemory [||]) |> ignore) "Changelog record"
-          told (fun () -> ChangeCodec.ReadChain(ReadOnlyMemory [| 2uy; 2uy |]) |> ignore) "16 more bytes are expected and 1 are left") ]
+          expectNamed (fun () -> ChangeCodec.ReadRemovedKeys(ReadOnlyMemory [||]) |> ignore) "Changelog part"
+          expectNamed (fun () -> ChangeCodec.ReadChainHash(ReadOnlyMemory [||]) |> ignore) "Changelog record"
+
+          expectNamed
+              (fun () -> ChangeCodec.ReadChainHash(ReadOnlyMemory [| 2uy; 2uy |]) |> ignore)
+              "16 more bytes are expected and 1 are left") ]
 
 let tests = testList "commands" (states @ ranges @ others @ numbers)

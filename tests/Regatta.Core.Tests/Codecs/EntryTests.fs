@@ -31,7 +31,7 @@ let private oneOfEach: TableCommand list =
     let success = [ putOp "k" "value"; TxnOp.Put(bytes "l", ReadOnlyMemory.Empty, false) :> TxnOp; deleteOp (interval "m" "n") ]
 
     let failure =
-        [ rangeOp everything
+        [ rangeOp allKeys
           TxnOp.Range(single "o", 300L, true, false) :> TxnOp
           TxnOp.Range(interval "p" "q", -2L, false, true) :> TxnOp ]
 
@@ -62,7 +62,7 @@ let private roundTrips =
               Expect.equal (int64 (writer.Bytes - before)) (EntryWriter.Measure command) $"bytes of {command}"
 
           Expect.equal writer.Bytes (writer.ToPayload().Length) "bytes of the payload"
-          Expect.equal writer.Count commands.Length "commands")
+          Expect.equal writer.CommandCount commands.Length "commands")
 
       testCase "who has written a command and when is kept with it, also by a replicated batch" (fun () ->
           let signed (command: TableCommand) =
@@ -105,11 +105,14 @@ let private roundTrips =
           let alice = Some("Ålice", 1_777_000_000_123L)
 
           match Decoded.entry written with
-          | [ one; two; :? ReplicatedBatch as three ] ->
-              Expect.equal (List.map origin [ one; two; three.Commands[0]; three.Commands[1] ]) [ alice; None; None; alice ] "origins"
+          | [ command1; command2; :? ReplicatedBatch as command3 ] ->
+              Expect.equal
+                  (List.map origin [ command1; command2; command3.Commands[0]; command3.Commands[1] ])
+                  [ alice; None; None; alice ]
+                  "origins"
 
               Expect.equal
-                  (origin (ProposalEncoding.Decode(ProposalEncoding.Encode first)))
+                  (origin (ForwardedCommandEncoding.Decode(ForwardedCommandEncoding.Encode first)))
                   alice
                   "of a command that is sent to the leader"
           | other -> failtestf "%A" other)
@@ -141,9 +144,9 @@ let private roundTrips =
           | other -> failtestf "%A" other)
 
       testCase "a compare of an unknown version keeps its numbers" (fun () ->
-          let strange = Compare(single "k", LanguagePrimitives.EnumOfValue 77uy, LanguagePrimitives.EnumOfValue 99uy, bytes "v", -5L)
+          let invalid = Compare(single "k", LanguagePrimitives.EnumOfValue 77uy, LanguagePrimitives.EnumOfValue 99uy, bytes "v", -5L)
 
-          match Decoded.entry (payload [ txn [ strange ] [] [] ]) with
+          match Decoded.entry (payload [ txn [ invalid ] [] [] ]) with
           | [ :? TxnCommand as txn ] ->
               let compare = Seq.exactlyOne txn.Compares
               Expect.equal (byte compare.Operator, byte compare.Target) (77uy, 99uy) "operator and target"
@@ -156,13 +159,13 @@ let private roundTrips =
 
 let private refusals =
     // A function, so that a writer that does not work fails tests, not the start of the test program.
-    let whole () = payload oneOfEach
+    let validPayload () = payload oneOfEach
     // [format][count, 4 bytes][kind 1][flags][key length]...
     let kind, flags = 5, 6
     let rangeKind = 7
 
     [ testCase "an entry that is truncated anywhere is refused" (fun () ->
-          let payload = whole ()
+          let payload = validPayload ()
 
           for length in 1 .. payload.Length - 1 do
               refuses "Raft entry" (fun () -> read (payload.Slice(0, length))))
@@ -172,23 +175,23 @@ let private refusals =
           (Scale.pick 3_000 100_000)
           (Gen.map2
               (fun index value -> index, value)
-              (Gen.constant () |> Gen.bind (fun () -> Gen.choose (0, whole().Length - 1)))
+              (Gen.constant () |> Gen.bind (fun () -> Gen.choose (0, validPayload().Length - 1)))
               (Gen.choose (0, 255)))
           (fun _ -> Seq.empty)
           (fun (index, value) ->
               try
-                  read (withByte index (byte value) (whole ()))
+                  read (withByte index (byte value) (validPayload ()))
               with :? InvalidDataException ->
                   ())
 
       testCase "bytes after the last command are refused" (fun () ->
-          refuses "left after the last command" (fun () -> read (ReadOnlyMemory [| yield! whole().ToArray(); 0uy |])))
+          refuses "left after the last command" (fun () -> read (ReadOnlyMemory [| yield! validPayload().ToArray(); 0uy |])))
 
-      testCase "an unknown format is refused" (fun () -> refuses "format 2 is unknown" (fun () -> read (withByte 0 2uy (whole ()))))
+      testCase "an unknown format is refused" (fun () -> refuses "format 2 is unknown" (fun () -> read (withByte 0 2uy (validPayload ()))))
       testCase "an unknown kind of command is refused" (fun () ->
-          refuses "unknown kind of command 19" (fun () -> read (withByte kind 19uy (whole ())))
-          refuses "unknown kind of command 0" (fun () -> read (withByte kind 0uy (whole ()))))
-      testCase "unknown flags are refused" (fun () -> refuses "unknown flags 0x03" (fun () -> read (withByte flags 3uy (whole ()))))
+          refuses "unknown kind of command 19" (fun () -> read (withByte kind 19uy (validPayload ())))
+          refuses "unknown kind of command 0" (fun () -> read (withByte kind 0uy (validPayload ()))))
+      testCase "unknown flags are refused" (fun () -> refuses "unknown flags 0x03" (fun () -> read (withByte flags 3uy (validPayload ()))))
 
       testCase "an unknown kind of range is refused" (fun () ->
           let deletion = payload [ delete (single "k") ]

@@ -17,7 +17,7 @@ open Regatta.Testing.Tables
 let private cases = Scale.pick 500 20_000
 
 let private decodeResult bytes = CommandResultEncoding.Decode bytes |> ignore
-let private decodeCommand bytes = ProposalEncoding.Decode bytes |> ignore
+let private decodeCommand bytes = ForwardedCommandEncoding.Decode bytes |> ignore
 
 let private list (items: 'item seq) = ImmutableArray.CreateRange items
 
@@ -84,20 +84,20 @@ let private oneOfEach: CommandResult list =
 
 let private everyResponse () = CommandResultEncoding.Encode(oneOfEach[4])
 
-let private inTheSameWords (result: CommandResult) =
+let private comparable (result: CommandResult) =
     match result with
     | :? ReplicatedResult as batch -> Choice1Of2 batch
     | command -> Choice2Of2(Translation.reply command)
 
 let private results =
     [ Property.test "is decoded as it was encoded" cases Generate.result (fun _ -> Seq.empty) (fun result ->
-          let back = CommandResultEncoding.Decode(CommandResultEncoding.Encode result)
-          Expect.equal (inTheSameWords back) (inTheSameWords result) "the result")
+          let decoded = CommandResultEncoding.Decode(CommandResultEncoding.Encode result)
+          Expect.equal (comparable decoded) (comparable result) "the result")
 
       Property.test "of a real table is decoded as it was encoded" cases (Spec.Generate.script 12) Spec.Shrink.script (fun commands ->
           for result in TableUnderTest().Apply(List.map Translation.command commands) do
-              let back = CommandResultEncoding.Decode(CommandResultEncoding.Encode result)
-              Expect.equal (inTheSameWords back) (inTheSameWords result) "the result")
+              let decoded = CommandResultEncoding.Decode(CommandResultEncoding.Encode result)
+              Expect.equal (comparable decoded) (comparable result) "the result")
 
       testCase "has the format of the golden file" (fun () ->
           let all =
@@ -109,8 +109,8 @@ let private results =
 
           for result in oneOfEach do
               let length = (CommandResultEncoding.Encode result).Length
-              let back = CommandResultEncoding.Decode(golden.Slice(start, length))
-              Expect.equal (inTheSameWords back) (inTheSameWords result) "read from the file"
+              let decoded = CommandResultEncoding.Decode(golden.Slice(start, length))
+              Expect.equal (comparable decoded) (comparable result) "read from the file"
               start <- start + length)
 
       testCase "of an unknown kind is refused, and so is a response" (fun () ->
@@ -137,19 +137,19 @@ let private results =
 let private proposals =
     [ Property.test "is decoded as it was encoded" cases (Spec.Generate.script 6) Spec.Shrink.script (fun commands ->
           for command in commands do
-              let back = ProposalEncoding.Decode(ProposalEncoding.Encode(Translation.command command))
-              Expect.equal (Decoded.command back) command "the command")
+              let decoded = ForwardedCommandEncoding.Decode(ForwardedCommandEncoding.Encode(Translation.command command))
+              Expect.equal (Decoded.command decoded) command "the command")
 
       testCase "is allocated with its final size, one byte more than in an entry" (fun () ->
           let command = put "key" (String('v', 1000))
-          let encoded = ProposalEncoding.Encode command
+          let encoded = ForwardedCommandEncoding.Encode command
           let array = (MemoryMarshal.TryGetArray encoded |> snd).Array
           Expect.equal encoded.Length (1 + int (EntryWriter.Measure command)) "bytes"
           Expect.equal (Option.ofObj array |> Option.map _.Length) (Some encoded.Length) "bytes of the array") ]
 
 let private everyOperation () =
-    ProposalEncoding.Encode(
-        txn [ compareValue (interval "a" "b") CompareOperator.Equal "v" ] [ putOp "k" "v"; deleteOp (from "l") ] [ rangeOp everything ]
+    ForwardedCommandEncoding.Encode(
+        txn [ compareValue (interval "a" "b") CompareOperator.Equal "v" ] [ putOp "k" "v"; deleteOp (from "l") ] [ rangeOp allKeys ]
     )
 
 let tests =

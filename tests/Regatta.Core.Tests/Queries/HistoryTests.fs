@@ -13,29 +13,30 @@ let private describe (record: KeyRecord | null) =
     | record -> $"{text record.Value}@{record.Header.ModRevision}"
 
 let private historyOf key (table: TableUnderTest) =
-    let history, found = KeyHistory(table.Store, bytes key, 1L), ResizeArray()
+    let history, found = KeyHistorySearch(table.Store, bytes key, 1L), ResizeArray()
     stepsUntil (fun () -> not (history.Advance(1, found))) |> ignore
     [ for change in found -> change.Revision, describe change.Record, Option.ofObj change.Origin ]
 
-let private logOf (log: RevisionLog) =
-    [ while log.Next > 0L do
+let private logOf (log: RevisionSummaryReader) =
+    [ while log.NextRevision > 0L do
           match log.Advance() with
           | null -> ()
-          | found -> found.Revision, found.Changes, [ for one in found.Keys -> (if one.IsDeleted then "-" else "+") + text one.Key ] ]
+          | found ->
+              found.Revision, found.ChangeCount, [ for change in found.Keys -> (if change.IsDeleted then "-" else "+") + text change.Key ] ]
 
 /// Revision 2 deletes a range whose keys take several reads.
 let private hugeDelete () =
     let keys = [ for number in 1000..1999 -> $"k{number}".PadRight(1000, 'x') ]
-    keys, tableAfter [ doing [ for key in keys -> putOp key "" ]; doing [ putOp "z" ""; deleteOp everything; putOp "z" "" ]; put "a" "" ]
+    keys, tableAfter [ txnOf [ for key in keys -> putOp key "" ]; txnOf [ putOp "z" ""; deleteOp allKeys; putOp "z" "" ]; put "a" "" ]
 
 let private pastOf (table: TableUnderTest) revision until =
-    let past = PastRecords(table.Store, revision, until)
+    let past = PastRecordReconstructor(table.Store, revision, until)
     stepsUntil (fun () -> not (past.Advance 1)) |> ignore
-    [ for KeyValue(key, record) in past.Records -> text key, describe record ], past.KeyBytes, past.Bytes
+    [ for KeyValue(key, record) in past.Records -> text key, describe record ], past.KeyBytes, past.ValueBytes
 
 /// The changelog starts at revision 3. Revision 3 has not saved the value that it replaced; revision 6 has.
 let private compacted () =
-    let first = doing [ putOp "saved" "old"; putOp "lost" "old" ]
+    let first = txnOf [ putOp "saved" "old"; putOp "lost" "old" ]
     let table = tableAfter [ first; put "k" "1"; put "lost" "new"; put "k" "2"; put "k" "3"; put "saved" "new"; put "k" "4" ]
     table.Memory.CompactChangelog 5L
     table
@@ -49,13 +50,13 @@ let tests =
               let table =
                   tableAfter
                       [ PutCommand(bytes "k", bytes "1", false, Origin = origin)
-                        doing [ putOp "kk" "k"; deleteOp (single "kk"); putOp "kk" "k"; deleteOp (from "kk") ]
-                        doing [ deleteOp everything; putOp "k" "2" ]
-                        doing [ putOp "k" "3"; putOp "l" "3"; deleteOp everything ]
+                        txnOf [ putOp "kk" "k"; deleteOp (single "kk"); putOp "kk" "k"; deleteOp (from "kk") ]
+                        txnOf [ deleteOp allKeys; putOp "k" "2" ]
+                        txnOf [ putOp "k" "3"; putOp "l" "3"; deleteOp allKeys ]
                         put "k" "4"
                         DeleteRangeCommand(single "k", false, false, Origin = origin)
                         put "k" "5"
-                        delete everything ]
+                        delete allKeys ]
 
               Expect.equal
                   (historyOf "k" table)
@@ -69,9 +70,9 @@ let tests =
                   "the changes")
 
           testCase "a key's history has a saved value once, before and after a compaction" (fun () ->
-              let whole = tableAfter [ put "saved" "old"; yield! List.replicate 4 (put "k" ""); put "saved" "new" ]
+              let uncompacted = tableAfter [ put "saved" "old"; yield! List.replicate 4 (put "k" ""); put "saved" "new" ]
 
-              for table in [ whole; compacted () ] do
+              for table in [ uncompacted; compacted () ] do
                   Expect.equal (historyOf "saved" table) [ 1L, "old@1", None; 6L, "new@6", None ] "the changes"
 
               Expect.equal (historyOf "save" (compacted ())) [] "another key")
@@ -79,13 +80,17 @@ let tests =
           testCase "the log counts all changes of a huge revision, and names the first ones in order" (fun () ->
               let keys, table = hugeDelete ()
               let deleted, written = List.map ((+) "-") keys[..98], List.map ((+) "+") keys[..99]
-              let whole = logOf (RevisionLog(table.Store, bytes "", 9L))
-              Expect.equal whole [ 3L, 1L, [ "+a" ]; 2L, 1003L, "+z" :: deleted; 1L, 1000L, written ] "all keys"
-              Expect.equal (logOf (RevisionLog(table.Store, bytes "z", 2L))) [ 2L, 3L, [ "+z"; "-z"; "+z" ]; 1L, 0L, [] ] "a prefix")
+              let fullLog = logOf (RevisionSummaryReader(table.Store, bytes "", 9L))
+              Expect.equal fullLog [ 3L, 1L, [ "+a" ]; 2L, 1003L, "+z" :: deleted; 1L, 1000L, written ] "all keys"
+
+              Expect.equal
+                  (logOf (RevisionSummaryReader(table.Store, bytes "z", 2L)))
+                  [ 2L, 3L, [ "+z"; "-z"; "+z" ]; 1L, 0L, [] ]
+                  "a prefix")
 
           testCase "the log leaves out a revision that is compacted while it is being read" (fun () ->
               let _, table = hugeDelete ()
-              let log = RevisionLog(table.Store, bytes "", 2L)
+              let log = RevisionSummaryReader(table.Store, bytes "", 2L)
               log.Advance() |> ignore
               table.Memory.CompactChangelog 1L
               Expect.isEmpty (logOf log) "the revisions"
@@ -107,7 +112,7 @@ let tests =
 
           testCase "an earlier value is found where it was written or replaced, and is cached until it is forgotten" (fun () ->
               let table = compacted ()
-              let values = PastValues(fun from parts -> table.Store.OpenChanges(from, parts))
+              let values = PreviousValueLookup(fun from parts -> table.Store.OpenChanges(from, parts))
 
               let find key written replaced =
                   let before = values.BytesRead
@@ -115,21 +120,21 @@ let tests =
 
               Expect.equal [ find "k" 4L 5L; find "k" 4L 5L ] [ "2@4", 1; "2@4", 0 ] "in the changelog"
               Expect.equal [ find "saved" 1L 6L; find "saved" 1L 6L ] [ "old@1", 1; "old@1", 0 ] "saved"
-              values.Forget()
+              values.ClearCache()
               Expect.equal (find "saved" 1L 6L) ("old@1", 1) "read again"
               Expect.equal [ find "lost" 1L 3L; find "saved" 1L 3L ] [ "none", 0; "none", 0 ] "not saved by that revision")
 
           testCase "an earlier view merges unchanged and replaced records, and hides later ones" (fun () ->
-              let start = [ doing [ for key in "abcdf" -> putOp (string key) "old" ]; put "e" "later" ]
+              let start = [ txnOf [ for key in "abcdf" -> putOp (string key) "old" ]; put "e" "later" ]
               let table = tableAfter (start @ [ delete (single "a"); put "c" "new"; put "cc" "new"; delete (from "e") ])
               let replaced = tableAfter (start @ [ delete (single "b"); delete (single "d") ])
-              let view = new PastView(table.Store.OpenView(), 1L, fun range -> replaced.Store.Latest.Scan range)
+              let view = new PastView(table.Store.OpenView(), 1L, fun range -> replaced.Store.LatestView.Scan range)
 
               let read range keysOnly =
                   let page = TableQueries.Range(view, RangeQuery(range, 0L, keysOnly, false), PageSize.Default)
                   [ for record in page.Records -> text record.Key, describe record ]
 
-              Expect.equal (read everything false) [ for key in "abcdf" -> string key, "old@1" ] "a range"
+              Expect.equal (read allKeys false) [ for key in "abcdf" -> string key, "old@1" ] "a range"
 
               for keysOnly, expected in [ false, "old@1"; true, "@1" ] do
                   let found = [ "a"; "b"; "c"; "cc"; "e" ] |> List.collect (fun key -> read (single key) keysOnly)

@@ -12,7 +12,7 @@ let private filled () =
     table.Apply [ for key in [ "a"; "b"; "c"; "d"; "e" ] -> put key (String('v', 51)) ] |> ignore
     table
 
-let private all = RangeQuery(everything, 0L, false, false)
+let private all = RangeQuery(allKeys, 0L, false, false)
 
 let private pagesOf (table: TableUnderTest) (query: RangeQuery) bytes =
     use view = table.Store.OpenView()
@@ -32,7 +32,7 @@ let private paging =
           Expect.equal (pages all 1) [ "a", true, 1L; "b", true, 1L; "c", true, 1L; "d", true, 1L; "e", false, 1L ] "pages")
 
       testCase "the limit applies to all pages together, and more says whether another key matches" (fun () ->
-          let limited limit = pages (RangeQuery(everything, limit, false, false)) 232
+          let limited limit = pages (RangeQuery(allKeys, limit, false, false)) 232
           Expect.equal (limited 4L) [ "ab", true, 2L; "cd", true, 2L ] "one further key"
           Expect.equal (limited 5L) [ "ab", true, 2L; "cd", true, 2L; "e", false, 1L ] "none"
           Expect.equal (limited 1L) [ "a", true, 1L ] "the first only")
@@ -43,21 +43,21 @@ let private paging =
           Expect.equal (pages (RangeQuery(single "x", 0L, false, false)) 100) [ "", false, 0L ] "a key")
 
       testCase "keys_only needs less space and returns no values" (fun () ->
-          Expect.equal (pages (RangeQuery(everything, 0L, true, false)) (32 + 5 * 49)) [ "abcde", false, 5L ] "pages"
+          Expect.equal (pages (RangeQuery(allKeys, 0L, true, false)) (32 + 5 * 49)) [ "abcde", false, 5L ] "pages"
           use view = filled().Store.OpenView()
-          let page = TableQueries.Range(view, RangeQuery(everything, 0L, true, false), PageSize.Default)
+          let page = TableQueries.Range(view, RangeQuery(allKeys, 0L, true, false), PageSize.Default)
           Expect.all page.Records (fun record -> record.Value.IsEmpty) "values")
 
       testCase "a count covers the whole range, independent of the page size, and stops at the limit" (fun () ->
-          Expect.equal (pages (RangeQuery(everything, 0L, false, true)) 1) [ "", false, 5L ] "all"
-          Expect.equal (pages (RangeQuery(everything, 4L, false, true)) 1) [ "", true, 4L ] "with a limit"
-          Expect.equal (pages (RangeQuery(everything, 5L, false, true)) 1) [ "", false, 5L ] "with a limit that just suffices"
+          Expect.equal (pages (RangeQuery(allKeys, 0L, false, true)) 1) [ "", false, 5L ] "all"
+          Expect.equal (pages (RangeQuery(allKeys, 4L, false, true)) 1) [ "", true, 4L ] "with a limit"
+          Expect.equal (pages (RangeQuery(allKeys, 5L, false, true)) 1) [ "", false, 5L ] "with a limit that just suffices"
           Expect.equal (pages (RangeQuery(single "a", 0L, false, true)) 1) [ "", false, 1L ] "of a key")
 
       testCase "revision filters come before the limit, both ends included" (fun () ->
-          let filtered = RangeQuery(everything, 2L, false, false, MinModRevision = 2L, MaxModRevision = 4L)
+          let filtered = RangeQuery(allKeys, 2L, false, false, MinModRevision = 2L, MaxModRevision = 4L)
           Expect.equal (pages filtered 1000) [ "bc", true, 2L ] "mod revisions"
-          let created = RangeQuery(everything, 0L, false, false, MinCreateRevision = 4L, MaxCreateRevision = 4L)
+          let created = RangeQuery(allKeys, 0L, false, false, MinCreateRevision = 4L, MaxCreateRevision = 4L)
           Expect.equal (pages created 1000) [ "d", false, 1L ] "create revisions"
           Expect.equal (pages (RangeQuery(single "a", 0L, false, false, MinModRevision = 2L)) 1000) [ "", false, 0L ] "a single key")
 
@@ -76,13 +76,13 @@ let private paging =
       testCase "a page that is read in pieces equals one read at once" (fun () ->
           use view = filled().Store.OpenView()
 
-          for query in [ all; RangeQuery(everything, 0L, false, true); RangeQuery(everything, 2L, true, false) ] do
+          for query in [ all; RangeQuery(allKeys, 0L, false, true); RangeQuery(allKeys, 2L, true, false) ] do
               use reader = new RangeReader(view, query, 332)
               let pieces = stepsUntil (fun () -> reader.Advance 1L)
-              let page = reader.Take()
-              let whole = TableQueries.Range(view, query, 332)
-              Expect.equal (page.More, page.Count) (whole.More, whole.Count) "the page"
-              Expect.sequenceEqual [ for r in page.Records -> text r.Key ] [ for r in whole.Records -> text r.Key ] "its records"
+              let page = reader.TakeResult()
+              let fullPage = TableQueries.Range(view, query, 332)
+              Expect.equal (page.More, page.Count) (fullPage.More, fullPage.Count) "the page"
+              Expect.sequenceEqual [ for r in page.Records -> text r.Key ] [ for r in fullPage.Records -> text r.Key ] "its records"
               Expect.isGreaterThan pieces 2 "in pieces")
 
       testCase "readers and views leave nothing open" (fun () ->
@@ -118,8 +118,8 @@ let private transactions =
                   PageSize.Default
               )
 
-          let taken, other = evaluate [ exists "a" ], evaluate [ exists "x" ]
-          Expect.equal (taken.Revision, taken.Succeeded, [ for r in taken.Responses -> keysOf r ]) (5L, true, [ [ "a" ] ]) "success"
+          let success, other = evaluate [ exists "a" ], evaluate [ exists "x" ]
+          Expect.equal (success.Revision, success.Succeeded, [ for r in success.Responses -> keysOf r ]) (5L, true, [ [ "a" ] ]) "success"
           Expect.equal (other.Succeeded, [ for r in other.Responses -> keysOf r ]) (false, [ [ "b" ]; [] ]) "failure"
           let empty = TableQueries.Evaluate(view, txn [] [] [], PageSize.Default)
           Expect.equal (empty.Revision, empty.Succeeded, empty.Responses.Length) (5L, true, 0) "no operations")

@@ -14,7 +14,7 @@ let private contents =
 
 let private viewOf content =
     let table = TableUnderTest()
-    content |> Map.iter (fun key value -> table.One(put key value) |> ignore)
+    content |> Map.iter (fun key value -> table.ApplyOne(put key value) |> ignore)
     table.Store.OpenView()
 
 let private compares (first: Map<string, string>, second: Map<string, string>, stepBytes: int) =
@@ -27,8 +27,13 @@ let private compares (first: Map<string, string>, second: Map<string, string>, s
     let entry key content = Map.tryFind key content |> Option.map (fun value -> key, value)
     let expected = [ for key in keys -> entry key first, entry key second ] |> List.filter (fun (old, now) -> old <> now)
     Expect.equal [ for old, now in found -> pair old, pair now ] expected "the differences"
-    Expect.equal (int comparison.Keys) first.Count "keys of the first view"
-    Expect.equal (int comparison.Bytes) (first |> Seq.sumBy (fun one -> one.Key.Length + one.Value.Length)) "bytes of the first view"
+    Expect.equal (int comparison.FirstViewKeyCount) first.Count "keys of the first view"
+
+    Expect.equal
+        (int comparison.FirstViewBytes)
+        (first |> Seq.sumBy (fun pair -> pair.Key.Length + pair.Value.Length))
+        "bytes of the first view"
+
     if stepBytes = 1 then Expect.equal steps ((set first.Keys + set second.Keys).Count + 1) "one key per step"
 
 let tests =

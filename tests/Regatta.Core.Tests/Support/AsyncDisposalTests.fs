@@ -5,24 +5,24 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Testing
 
-let private part (end': unit -> unit) =
+let private disposable (onDispose: unit -> unit) =
     { new IAsyncDisposable with
         member _.DisposeAsync() =
             ValueTask(
                 task {
                     do! Task.Yield()
-                    end' ()
+                    onDispose ()
                 }
                 :> Task
             ) }
 
-let private body (end': unit -> unit) () : Task<unit> =
+let private body (onDispose: unit -> unit) () : Task<unit> =
     task {
-        use _ = part end'
+        use _ = disposable onDispose
         ()
     }
 
-let private finds () = failwith "found at the end"
+let private failOnDispose () = failwith "found at the end"
 
 let tests =
     testList
@@ -30,7 +30,7 @@ let tests =
         [ testCaseAsync
               "fails the test"
               (async {
-                  let! outcome = AsyncDisposal.run (body (fun () -> AsyncDisposal.check finds)) |> Async.AwaitTask |> Async.Catch
+                  let! outcome = AsyncDisposal.run (body (fun () -> AsyncDisposal.check failOnDispose)) |> Async.AwaitTask |> Async.Catch
 
                   match outcome with
                   | Choice2Of2 e -> Expect.stringContains (e.ToString()) "found at the end" "the failure"
@@ -42,7 +42,7 @@ let tests =
               (async {
                   let failing () : Task<unit> =
                       task {
-                          use _ = part (fun () -> AsyncDisposal.check finds)
+                          use _ = disposable (fun () -> AsyncDisposal.check failOnDispose)
                           failwith "its own"
                       }
 

@@ -15,13 +15,13 @@ open Regatta.Testing.Tables
 let bytes (text: string) = ReadOnlyMemory(Encoding.UTF8.GetBytes text)
 let text (memory: ReadOnlyMemory<byte>) = Encoding.UTF8.GetString memory.Span
 let incarnation = Incarnation(Guid "6f0e9d5c-3a41-4c5e-9a1b-2f7d8c3b4a59", 7L)
-let ours = Guid(1, 0s, 0s, Array.zeroCreate 8)
-let theirs = Guid(2, 0s, 0s, Array.zeroCreate 8)
+let localSite = Guid(1, 0s, 0s, Array.zeroCreate 8)
+let remoteSite = Guid(2, 0s, 0s, Array.zeroCreate 8)
 
 let single key = KeyRange.Single(bytes key)
 let interval first last = KeyRange.Interval(bytes first, bytes last)
 let from first = KeyRange.From(bytes first)
-let everything = from "\000"
+let allKeys = from "\000"
 
 let put key value = PutCommand(bytes key, bytes value, true) :> TableCommand
 let delete range = DeleteRangeCommand(range, true, true) :> TableCommand
@@ -32,7 +32,7 @@ let txn compares success failure =
 let etcd (compares: Compare list) (success: TxnOp list) =
     TxnCommand(compares.ToImmutableArray(), success.ToImmutableArray(), ImmutableArray.Empty, IsEtcd = true)
 
-let doing success = txn [] success [] :> TableCommand
+let txnOf success = txn [] success [] :> TableCommand
 
 let putOp key value = TxnOp.Put(bytes key, bytes value, true) :> TxnOp
 let deleteOp range = TxnOp.DeleteRange(range, true, true) :> TxnOp
@@ -45,11 +45,11 @@ let payload (commands: TableCommand seq) =
     Seq.iter writer.Append commands
     writer.ToPayload()
 
-type private Receiver() =
+type private ResultCollector() =
     let results = ResizeArray<CommandResult>()
     member _.Results = List.ofSeq results
 
-    interface ICommandResults with
+    interface ICommandResultSink with
         member _.Set(position, result) =
             Expect.equal position results.Count "positions are set in order"
             results.Add result
@@ -57,7 +57,7 @@ type private Receiver() =
 /// A table in memory with its machine, one entry per call.
 type TableUnderTest(pageBytes: int, site: Guid) =
     let store = MemoryTableStore incarnation
-    let mutable machine = TableMachine(store, pageBytes, site)
+    let mutable machine = TableStateMachine(store, pageBytes, site)
     new(site: Guid) = TableUnderTest(PageSize.Default, site)
     new(pageBytes: int) = TableUnderTest(pageBytes, Guid.Empty)
     new() = TableUnderTest PageSize.Default
@@ -67,14 +67,14 @@ type TableUnderTest(pageBytes: int, site: Guid) =
     member _.Applied = (store :> ITableStore).Applied
 
     member this.Apply(commands: TableCommand list) =
-        let receiver = Receiver()
+        let receiver = ResultCollector()
         machine.Apply(ReadOnlySpan [| CommittedEntry(this.Applied.Index + 1L, 1L, payload commands, receiver) |])
         receiver.Results
 
-    member this.One command = this.Apply [ command ] |> List.exactlyOne
+    member this.ApplyOne command = this.Apply [ command ] |> List.exactlyOne
 
     /// Forgets all that is not in the store.
-    member _.Restart() = machine <- TableMachine(store, pageBytes, site)
+    member _.Restart() = machine <- TableStateMachine(store, pageBytes, site)
 
     /// Applies the leader site's new changes as one batch.
     member this.Follow(leader: TableUnderTest) =
@@ -82,7 +82,7 @@ type TableUnderTest(pageBytes: int, site: Guid) =
             [ for struct (_, part, record) in leader.Memory.Changes(this.Applied.Revision + 1L) do
                   if part = 0 then ChangeCodec.Read(ReadOnlyMemory record).ToCommand() ]
 
-        this.One(ReplicatedBatch(incarnation, this.Applied.Revision, commands.ToImmutableArray())) |> ignore
+        this.ApplyOne(ReplicatedBatch(incarnation, this.Applied.Revision, commands.ToImmutableArray())) |> ignore
 
     /// Keys with create revision, mod revision, version and value.
     member _.Content =
@@ -94,7 +94,7 @@ type TableUnderTest(pageBytes: int, site: Guid) =
 /// A table that has applied each command as an entry.
 let tableAfter (commands: TableCommand list) =
     let table = TableUnderTest()
-    List.iter (table.One >> ignore) commands
+    List.iter (table.ApplyOne >> ignore) commands
     table
 
 /// Repeats a step until it returns true, and counts the calls.
@@ -102,12 +102,12 @@ let stepsUntil (step: unit -> bool) =
     Expect.wantSome (seq { 1..1_000 } |> Seq.tryFind (fun _ -> step ())) "the work ends within 1,000 steps"
 
 /// A result as the type that it must have.
-let wanted<'result when 'result :> CommandResult> (result: CommandResult) =
+let resultAs<'result when 'result :> CommandResult> (result: CommandResult) =
     match box result with
     | :? 'result as result -> result
     | other -> failtestf "a %s where a %s is due" (other.GetType().Name) typeof<'result>.Name
 
-let responses result = (wanted<TxnResult> result).Responses |> List.ofSeq
+let responses result = (resultAs<TxnResult> result).Responses |> List.ofSeq
 
 /// The keys of a range operation's answer.
 let keysOf (result: TxnOpResult) =

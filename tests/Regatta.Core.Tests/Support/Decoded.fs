@@ -20,10 +20,14 @@ let private op (op: Core.TxnOp) =
             { Key = Translation.bytes op.Key
               Value = Translation.bytes op.Value
               PrevKv = op.WantPrevious }
-    | :? Core.TxnOp.DeleteRange as op -> Op.Delete { Range = Translation.rangeBack op.Keys; PrevKv = op.WantPrevious; Count = op.WantCount }
+    | :? Core.TxnOp.DeleteRange as op ->
+        Op.Delete
+            { Range = Translation.toSpecRange op.Keys
+              PrevKv = op.WantPrevious
+              Count = op.WantCount }
     | :? Core.TxnOp.Range as op ->
         Op.Range
-            { Range = Translation.rangeBack op.Keys
+            { Range = Translation.toSpecRange op.Keys
               Limit = op.Limit
               Projection = projection op.KeysOnly op.CountOnly }
     | other -> failtestf "an operation of type %s" (other.GetType().Name)
@@ -47,7 +51,7 @@ let private compare (compare: Core.Compare) =
         | Core.CompareTarget.Count -> Operand.Count compare.Number
         | other -> failtestf "target %A" other
 
-    { Range = Translation.rangeBack compare.Keys; Relation = relation; Operand = operand }
+    { Range = Translation.toSpecRange compare.Keys; Relation = relation; Operand = operand }
 
 let private list item items = items |> Seq.map item |> List.ofSeq
 
@@ -60,7 +64,7 @@ let command (command: Core.TableCommand) =
               PrevKv = put.WantPrevious }
     | :? Core.DeleteRangeCommand as delete ->
         Command.Delete
-            { Range = Translation.rangeBack delete.Range
+            { Range = Translation.toSpecRange delete.Range
               PrevKv = delete.WantPrevious
               Count = delete.WantCount }
     | :? Core.TxnCommand as txn ->

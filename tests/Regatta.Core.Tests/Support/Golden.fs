@@ -20,8 +20,8 @@ let private dump (bytes: byte array) =
     |> Array.chunkBySize 16
     |> Array.mapi (fun line chunk ->
         let hex = chunk |> Array.map (fun b -> b.ToString "x2") |> String.concat " "
-        let shown = chunk |> Array.map (fun b -> if b >= 32uy && b < 127uy then char b else '.') |> String
-        $"{line * 16:x8}: {hex, -47}  {shown}")
+        let printable = chunk |> Array.map (fun b -> if b >= 32uy && b < 127uy then char b else '.') |> String
+        $"{line * 16:x8}: {hex, -47}  {printable}")
 
 let private difference (expected: byte array) (actual: byte array) =
     let lineAt lines index = lines |> Array.tryItem index |> Option.defaultValue ""

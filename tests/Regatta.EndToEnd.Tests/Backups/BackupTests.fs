@@ -18,12 +18,12 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 /// Directories of groups that a node has on its disk.
-let private groups (data: string) = DirectoryInfo(Path.Combine(data, "tables")).GetDirectories() |> Array.map _.Name |> Array.sort
+let private groupDirectories (data: string) = DirectoryInfo(Path.Combine(data, "tables")).GetDirectories() |> Array.map _.Name |> Array.sort
 
-let private until (isSo: unit -> bool) =
+let private until (condition: unit -> bool) =
     task {
-        while not (isSo ()) do
-            do! Task.Delay(Readers.pause, TimeProvider.System)
+        while not (condition ()) do
+            do! Task.Delay(Readers.retryDelay, TimeProvider.System)
     }
 
 /// Begins to restore a table under another name, up to the node's first question.
@@ -43,19 +43,19 @@ let private beginRestore (channels: ChannelSet) name =
 let private unfinished =
     Case.ofTask "a restore that its client or its node leaves changes nothing, and its files go" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            let data = scratch.Sub "node"
+            let data = scratch.PathOf "node"
             let start = Launch.leader data ports []
             let mutable before = [||]
 
             let run (body: NodeProcess -> ChannelSet -> Task<unit>) =
                 task {
-                    use! node = Rounds.ready start
+                    use! node = Rounds.startReady start
                     use client = Rounds.client ports
-                    use channels = Channels.to' ports.Clients None
+                    use channels = Channels.create ports.Clients None
                     let! _ = client.Put("key", "value")
-                    before <- groups data
+                    before <- groupDirectories data
                     do! body node channels
                 }
 
@@ -63,9 +63,9 @@ let private unfinished =
                 run (fun _ channels ->
                     task {
                         let! restore = beginRestore channels "copy"
-                        Expect.equal (groups data).Length (before.Length + 1) "the new table's group"
+                        Expect.equal (groupDirectories data).Length (before.Length + 1) "the new table's group"
                         restore.Dispose()
-                        do! until (fun () -> groups data = before)
+                        do! until (fun () -> groupDirectories data = before)
                     })
 
             do!
@@ -80,7 +80,7 @@ let private unfinished =
                     task {
                         let! tables = Tables.TablesClient(channels.Current.Invoker).ListAsync(ListTablesRequest()).ResponseAsync
                         Expect.equal [ for table in tables.Tables -> table.Name ] [ Launch.table ] "tables"
-                        do! until (fun () -> (groups data).Length = 2)
+                        do! until (fun () -> (groupDirectories data).Length = 2)
                         // The name is free.
                         use! _ = beginRestore channels "copy"
                         ()
@@ -90,10 +90,10 @@ let private unfinished =
 let private refusals =
     Case.ofTask "a restore is refused without the tables token, and if it names a huge file" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            use! node = Rounds.ready (Launch.leader (scratch.Sub "node") ports [ "--tables.token"; "secret" ])
-            use channels = Channels.to' ports.Clients None
+            use! node = Rounds.startReady (Launch.leader (scratch.PathOf "node") ports [ "--tables.token"; "secret" ])
+            use channels = Channels.create ports.Clients None
             let none = ByteString.CopyFrom(Array.zeroCreate<byte> 16)
 
             let restore (bytes: uint64) (headers: Metadata) =
@@ -130,15 +130,15 @@ let private refusals =
         })
 
 /// An S3 server in a process of its own, with a bucket "backups"; what its clients need to know.
-let private startObjectStore (scratch: Scratch) =
+let private startObjectStore (scratch: TempDirectory) =
     task {
         Machine.needsCommand "an object store" "npm"
 
-        Machine.must "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; scratch.Path; "s3rver@3.7.1" ]
+        Machine.runOrFail "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; scratch.Path; "s3rver@3.7.1" ]
         |> ignore
 
         let arguments =
-            [ scratch.Sub "node_modules/s3rver/bin/s3rver.js"
+            [ scratch.PathOf "node_modules/s3rver/bin/s3rver.js"
               "--port"
               "0"
               "--address"
@@ -158,9 +158,9 @@ let private startObjectStore (scratch: Scratch) =
         server.OutputDataReceived.Add(fun line ->
             if isNull line.Data then port.TrySetException(EndOfStreamException "the object store ended") |> ignore
 
-            let found = Regex.Match(string line.Data, @"listening on .*:(\d+)")
+            let regexMatch = Regex.Match(string line.Data, @"listening on .*:(\d+)")
 
-            if found.Success then port.TrySetResult found.Groups[1].Value |> ignore)
+            if regexMatch.Success then port.TrySetResult regexMatch.Groups[1].Value |> ignore)
 
         server.BeginOutputReadLine()
         let! port = port.Task
@@ -171,31 +171,31 @@ let private startObjectStore (scratch: Scratch) =
 let private scheduled =
     Case.ofTask "a node makes backups in an object store regularly, and tables are restored from them" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! server, environment = startObjectStore scratch
 
             try
                 use ports = Ports.Take()
-                let place = "s3://backups/some/site"
-                let options = [ "--backup.storage"; place; "--backup.interval"; "1s"; "--backup.keep"; "2" ]
-                let start = Launch.leader (scratch.Sub "node") ports options
-                use! node = Rounds.ready { start with Prefix = environment }
+                let location = "s3://backups/some/site"
+                let options = [ "--backup.storage"; location; "--backup.interval"; "1s"; "--backup.keep"; "2" ]
+                let start = Launch.leader (scratch.PathOf "node") ports options
+                use! node = Rounds.startReady { start with Prefix = environment }
                 use client = Rounds.client ports
                 let values = [ "value"; "another" ]
                 let! _ = client.Put("key", values[0])
 
                 let regatta arguments =
                     let endpoints = [ "--endpoints"; $"127.0.0.1:{ports.Clients}"; "--output"; "simple" ]
-                    Machine.must "env" (List.tail environment @ [ Build.regatta ] @ arguments @ endpoints)
+                    Machine.runOrFail "env" (List.tail environment @ [ Build.regatta ] @ arguments @ endpoints)
 
                 /// Ids of the backups, and the revisions of the table in them.
-                let listed () =
-                    [ for line in regatta([ "backup"; "list"; place ]).Split('\n', StringSplitOptions.RemoveEmptyEntries) do
+                let listBackups () =
+                    [ for line in regatta([ "backup"; "list"; location ]).Split('\n', StringSplitOptions.RemoveEmptyEntries) do
                           let fields = line.Split '\t'
                           fields[0], int fields[2] ]
 
                 let until (condition: (string * int) list -> bool) =
-                    while not (condition (listed ())) do
+                    while not (condition (listBackups ())) do
                         if node.HasExited then node.Fail "the node ended"
 
                 do until (List.exists (fun (_, revision) -> revision = 1))
@@ -207,22 +207,22 @@ let private scheduled =
                 do! node.Kill()
 
                 // The site is built again with the same options: its empty tables must not become the newest backup.
-                use! other = Rounds.ready { Launch.leader (scratch.Sub "other") ports options with Prefix = environment }
+                use! other = Rounds.startReady { Launch.leader (scratch.PathOf "other") ports options with Prefix = environment }
 
                 while not (other.Output.Contains("has the backups of another deployment", StringComparison.Ordinal)) do
                     if other.HasExited then other.Fail "the node ended"
-                    do! Task.Delay(Readers.pause, TimeProvider.System)
+                    do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
-                let kept = listed ()
-                Expect.isLessThanOrEqual kept.Length 3 "the backups to keep, and one more"
-                let id, revision = List.head kept
-                regatta [ "backup"; "restore"; place; "--backup"; id; "--replace"; "--yes" ] |> ignore
+                let retained = listBackups ()
+                Expect.isLessThanOrEqual retained.Length 3 "the backups to keep, and one more"
+                let id, revision = List.head retained
+                regatta [ "backup"; "restore"; location; "--backup"; id; "--replace"; "--yes" ] |> ignore
                 Expect.equal (regatta [ "kv"; "get"; "key" ]) (values[revision - 1] + "\n") "what was restored"
 
-                let verify () = regatta [ "backup"; "verify"; place ] |> ignore
+                let verify () = regatta [ "backup"; "verify"; location ] |> ignore
                 verify ()
 
-                for path in Directory.GetFiles(scratch.Sub "backups/some/site/files", "*_object") do
+                for path in Directory.GetFiles(scratch.PathOf "backups/some/site/files", "*_object") do
                     File.WriteAllBytes(path, File.ReadAllBytes path |> Array.mapi (fun at byte -> if at = 9 then byte ^^^ 1uy else byte))
 
                 Expect.stringContains (Expect.throwsC verify _.Message) "failed verification" "after flipped bits in the object store"
@@ -234,19 +234,19 @@ let private scheduled =
 let private role =
     Case.ofTask "with a web identity, the command asks the token service for its role" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use service = new Net.Sockets.TcpListener(Net.IPAddress.Loopback, 0)
             service.Start()
-            File.WriteAllText(scratch.Sub "token", "token")
+            File.WriteAllText(scratch.PathOf "token", "token")
 
             let environment =
                 [ $"AWS_ENDPOINT_URL=http://{service.LocalEndpoint}"
                   "AWS_REGION=us-east-1"
                   "AWS_ROLE_ARN=arn:aws:iam::123456789012:role/backups"
-                  $"""AWS_WEB_IDENTITY_TOKEN_FILE={scratch.Sub "token"}""" ]
+                  $"""AWS_WEB_IDENTITY_TOKEN_FILE={scratch.PathOf "token"}""" ]
 
             use _command =
-                new Background("env", "-uAWS_ACCESS_KEY_ID" :: environment @ [ Build.regatta; "backup"; "list"; "s3://backups" ])
+                new BackgroundProcess("env", "-uAWS_ACCESS_KEY_ID" :: environment @ [ Build.regatta; "backup"; "list"; "s3://backups" ])
 
             use! caller = service.AcceptTcpClientAsync().WaitAsync(TimeSpan.FromMinutes 1.)
             use request = new StreamReader(caller.GetStream())

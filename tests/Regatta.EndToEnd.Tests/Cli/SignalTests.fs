@@ -21,23 +21,23 @@ let private reload (node: Node) (pattern: string) =
 
 let private terminate (node: Node) (expected: int) =
     task {
-        let! code = node.Process.Terminate patience
+        let! code = node.Process.Terminate testTimeout
         Expect.equal code expected $"the exit code; the node printed:\n{node.Log}"
     }
 
 let private pipe (fleet: Fleet) (name: string) =
-    Machine.must "mkfifo" [ fleet.Path name ] |> ignore
+    Machine.runOrFail "mkfifo" [ fleet.Path name ] |> ignore
     fleet.Path name
 
 /// Completes when another process has opened the named pipe for reading.
 let private writerOf (path: string) =
-    Task.Run(fun () -> new FileStream(path, FileMode.Open, FileAccess.Write, FileShare.ReadWrite)).WaitAsync patience
+    Task.Run(fun () -> new FileStream(path, FileMode.Open, FileAccess.Write, FileShare.ReadWrite)).WaitAsync testTimeout
 
 let private reloads =
     onProcesses "SIGHUP reloads the log level and the certificates, also under nohup, and a bad file changes nothing" (fun fleet ->
         task {
             let certificates = fleet.Certificates "certs"
-            certificates.Found "ca"
+            certificates.CreateAuthority "ca"
             certificates.Issue("ca", "node", [ "127.0.0.1" ])
             certificates.Issue("ca", "client", [])
             let client = certificates.Files(Some "client", "ca")
@@ -121,11 +121,11 @@ let private terminateDuringSync (node: Node) (trace: string) =
 let private hungDisk =
     onProcesses "ends a node whose disk hangs, and no write is lost" (fun fleet ->
         task {
-            FaultySyncs.Needs "a hung disk"
+            FaultySyncs.Require "a hung disk"
             let! node = fleet.Leader()
             do! node.Run "kv put k kept" |> succeeds
             do! terminateDuringSync node (fleet.Path "strace")
-            let! code = node.Process.Exit patience
+            let! code = node.Process.WaitForExit testTimeout
             Expect.equal code 1 "the exit code"
             do! node.Start()
             let! value = node.Run "kv get k" |> output

@@ -13,7 +13,7 @@ let tests =
         task {
             Needs.linux "/proc"
             let certificates = fleet.Certificates "certs"
-            certificates.Found "ca"
+            certificates.CreateAuthority "ca"
             certificates.Issue("ca", "node", [ "127.0.0.1" ])
             let files = certificates.Files(Some "node", "ca")
             let tls = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
@@ -24,7 +24,7 @@ let tests =
             let roots = fleet.Path "roots.pem"
             File.WriteAllText(roots, String.replicate 100_000 (String.replicate 99 "#" + "\n") + File.ReadAllText files.Authorities)
             let environment = [ $"SSL_CERT_FILE={roots}"; $"REGATTA_ENDPOINTS=https://{node.Endpoint}" ]
-            let run arguments = Machine.must "env" (environment @ Build.regatta :: arguments)
+            let run arguments = Machine.runOrFail "env" (environment @ Build.regatta :: arguments)
             let cacert = [ "--cacert"; files.Authorities ]
 
             let readsRoots options =

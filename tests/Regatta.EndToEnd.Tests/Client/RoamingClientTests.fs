@@ -33,39 +33,39 @@ let private kinds =
        SetClock
        SetClock |]
 
-let private milliseconds (draw: Random) least most = TimeSpan.FromMilliseconds(float (draw.Next(least, most)))
+let private milliseconds (random: Random) minMs maxMs = TimeSpan.FromMilliseconds(float (random.Next(minMs, maxMs)))
 
 /// A leader site of three, a follower site of three, and one of one.
-type private ThreeSites(two: TwoSites, far: Node, clocks: NodeClocks) =
-    let nodes = two.Leader.Nodes @ two.Follower.Nodes @ [ far ]
-    do nodes |> List.iter (fun node -> node.Prefix <- clocks.Next())
+type private ThreeSites(two: TwoSites, remoteSite: Node, clocks: NodeClocks) =
+    let nodes = two.Leader.Nodes @ two.Follower.Nodes @ [ remoteSite ]
+    do nodes |> List.iter (fun node -> node.Prefix <- clocks.NextPrefix())
     member _.Two = two
-    member _.Far = far
+    member _.Remote = remoteSite
     member _.Clocks = clocks
     member _.Ports = nodes |> List.map _.Ports.Clients
 
-let private inflict (sites: ThreeSites) (draw: Random) fault =
+let private injectFault (sites: ThreeSites) (random: Random) fault =
     task {
         let site number = if number = 0 then sites.Two.Leader else sites.Two.Follower
 
         match fault with
         | Kill 2 ->
-            do! sites.Far.Process.Kill()
-            do! Task.Delay(milliseconds draw 1 300, TimeProvider.System)
-            do! sites.Far.Start()
+            do! sites.Remote.Process.Kill()
+            do! Task.Delay(milliseconds random 1 300, TimeProvider.System)
+            do! sites.Remote.Start()
         | Kill number ->
-            let node = draw.Next 3
+            let node = random.Next 3
             do! (site number).Kill [ node ]
-            do! Task.Delay(milliseconds draw 1 300, TimeProvider.System)
+            do! Task.Delay(milliseconds random 1 300, TimeProvider.System)
             (site number).Start node
-            do! (site number).Ready()
+            do! (site number).WaitUntilReady()
         | Pause number ->
-            let node = if number = 2 then sites.Far.Process else (site number).Node(draw.Next 3)
+            let node = if number = 2 then sites.Remote.Process else (site number).Node(random.Next 3)
             node.Pause()
 
             do!
                 Task.Delay(
-                    milliseconds draw 100 (Scale.pick 1000 10_000 / (if draw.Next 4 = 0 then 1 else 10) |> max 101),
+                    milliseconds random 100 (Scale.pick 1000 10_000 / (if random.Next 4 = 0 then 1 else 10) |> max 101),
                     TimeProvider.System
                 )
 
@@ -73,87 +73,87 @@ let private inflict (sites: ThreeSites) (draw: Random) fault =
         | MoveLeader number ->
             try
                 let! leader = (site number).Leader()
-                let! _ = (site number).Clients[leader].MoveLeader(1 + draw.Next 3)
+                let! _ = (site number).Clients[leader].MoveLeader(1 + random.Next 3)
                 ()
             with :? Grpc.Core.RpcException ->
                 // It cannot be moved just now.
                 ()
         | CutLinks ->
             for link in sites.Two.Links do
-                link.CutAtRandom(draw, 30_000)
-                link.Break()
+                link.CutAtRandom(random, 30_000)
+                link.ResetConnections()
 
-            do! Task.Delay(milliseconds draw 1 500, TimeProvider.System)
+            do! Task.Delay(milliseconds random 1 500, TimeProvider.System)
 
             for link in sites.Two.Links do
                 link.CutAfter None
-                link.Break()
+                link.ResetConnections()
         | SetClock ->
             if NodeClocks.CanBeSet then
-                sites.Clocks.Jump(draw.Next sites.Clocks.Count, TimeSpan.FromSeconds(float (draw.Next(-3600, 3601))))
+                sites.Clocks.Jump(random.Next sites.Clocks.Count, TimeSpan.FromSeconds(float (random.Next(-3600, 3601))))
 
-        do! Task.Delay(milliseconds draw 1 200, TimeProvider.System)
+        do! Task.Delay(milliseconds random 1 200, TimeProvider.System)
     }
 
 let private hop () =
     task {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         use two = new TwoSites([])
         use fleet = Fleet.Real OwnProcesses
         let sites = ThreeSites(two, fleet.FollowerSite(two.Leader.Nodes, 1, []).Head, NodeClocks scratch)
-        let draw = Random Seed.current
+        let random = Random Seed.current
         do! sites.Two.Leader.StartAll()
         do! sites.Two.Follower.StartAll()
-        do! sites.Far.Start()
+        do! sites.Remote.Start()
 
         if NodeClocks.CanBeSet then
             // The last one, which is the far site's: to see that it works.
             sites.Clocks.Jump(sites.Clocks.Count - 1, TimeSpan.FromHours 1.0)
-            do! sites.Clocks.Shown(sites.Far.Ports.Rest, TimeSpan.FromHours 1.0)
+            do! sites.Clocks.WaitForOffset(sites.Remote.Ports.Rest, TimeSpan.FromHours 1.0)
         else
             printfn "left out: setting clocks needs libfaketime, which is not installed"
 
         let clients = [| for port in sites.Ports -> new Client(port, Launch.table) |]
         let kvs = clients |> Array.map _.Kv
-        let board = Board()
+        let board = SharedHistory()
         use stop = new CancellationTokenSource()
         let last = TaskCompletionSource<int64>(TaskCreationOptions.RunContinuationsAsynchronously)
         let seed number = Seed.current + number
 
-        let calling =
-            [ for number in 1..6 -> RoamingClients.session (seed number) $"session {number}" kvs board stop.Token :> Task
+        let clientTasks =
+            [ for number in 1..6 -> RoamingClients.runSession (seed number) $"session {number}" kvs board stop.Token :> Task
               for number in 7..8 -> RoamingClients.globals (seed number) kvs board stop.Token :> Task
-              for number in 13..15 -> RoamingClients.bounded (seed number) kvs board stop.Token :> Task ]
+              for number in 13..15 -> RoamingClients.runBoundedReads (seed number) kvs board stop.Token :> Task ]
 
         let watching = [ for number in 9..11 -> RoamingClients.watch (seed number) kvs last.Task ]
         let count = Scale.pick 5 1_000
 
         for number in 1..count do
-            do! inflict sites draw kinds[draw.Next kinds.Length]
+            do! injectFault sites random kinds[random.Next kinds.Length]
 
-            match board.Wrong with
+            match board.Violations with
             | [] -> ()
             | wrong -> sites.Two.Leader.Fail(String.Join(Environment.NewLine, wrong))
 
-            if number % 100 = 0 then printfn $"hopping, after {number} of {count} faults with seed {Seed.current}: {board.Text}"
+            if number % 100 = 0 then printfn $"hopping, after {number} of {count} faults with seed {Seed.current}: {board.Summary}"
 
-        do! sites.Two.Leader.Ready()
-        do! sites.Two.Follower.Ready()
+        do! sites.Two.Leader.WaitUntilReady()
+        do! sites.Two.Follower.WaitUntilReady()
         do! stop.CancelAsync()
-        do! Task.WhenAll calling
-        let! revision = sites.Two.Leader.Agree()
+        do! Task.WhenAll clientTasks
+        let! revision = sites.Two.Leader.WaitForAgreement()
         last.SetResult revision
         let! watched = Task.WhenAll watching
-        let! straight, _ = RoamingClients.watch (seed 12) [| kvs[0] |] last.Task
-        Expect.isEmpty board.Wrong "what sessions and global reads have seen"
-        Expect.isGreaterThan board.Bounds (Scale.pick 1_000 100_000) "bounds that were checked"
-        Expect.isGreaterThan straight.Length (Scale.pick 100 5_000) "events"
+        let! referenceEvents, _ = RoamingClients.watch (seed 12) [| kvs[0] |] last.Task
+        Expect.isEmpty board.Violations "what sessions and global reads have seen"
+        Expect.isGreaterThan board.BoundedReadCount (Scale.pick 1_000 100_000) "bounds that were checked"
+        Expect.isGreaterThan referenceEvents.Length (Scale.pick 100 5_000) "events"
 
-        for had, _ in watched do
-            Expect.sequenceEqual had straight "every event once, in order"
+        for events, _ in watched do
+            Expect.sequenceEqual events referenceEvents "every event once, in order"
 
-        Report.fact
-            $"three sites: {count} faults; {board.Text}, none of them wrong; {straight.Length} events seen once and in order by 3 watchers that hopped {watched |> Seq.sumBy snd} times"
+        Report.record
+            $"three sites: {count} faults; {board.Summary}, none of them wrong; {referenceEvents.Length} events seen once and in order by 3 watchers that hopped {watched |> Seq.sumBy snd} times"
 
         for client in clients do
             (client :> IDisposable).Dispose()

@@ -10,7 +10,7 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 /// Stops a hanging command; generous for a machine that runs other tests, too.
-let private patience = TimeSpan.FromMinutes 10.0
+let private timeout = TimeSpan.FromMinutes 10.0
 
 let read (path: string) = File.ReadAllText(Path.Combine(Build.repository, path))
 
@@ -32,15 +32,15 @@ let private quote (text: string) = "'" + text.Replace("'", @"'\''") + "'"
 /// `command   # output` becomes a comparison. `command   # exit code N` expects that code, and `# fails` expects 4 (unreachable).
 /// The command was built with the tests, and not necessarily in Release.
 let private toScript (number: int) (line: string) =
-    let shown = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
+    let regexMatch = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
     let built = Path.GetRelativePath(Build.repository, nonNull (Path.GetDirectoryName Build.regatta))
-    let exit = Regex.Match(shown.Groups[2].Value, @"^exit code (\d+)$")
-    let exitsWith (code: string) = $"code=0; {shown.Groups[1].Value} || code=$?; [ $code = {code} ]"
+    let exit = Regex.Match(regexMatch.Groups[2].Value, @"^exit code (\d+)$")
+    let exitsWith (code: string) = $"code=0; {regexMatch.Groups[1].Value} || code=$?; [ $code = {code} ]"
 
     if line.StartsWith("dotnet build ", StringComparison.Ordinal) || line = "dotnet test" then ""
-    elif shown.Groups[2].Value = "fails" then exitsWith "4"
+    elif regexMatch.Groups[2].Value = "fails" then exitsWith "4"
     elif exit.Success then exitsWith exit.Groups[1].Value
-    elif shown.Success then $"shows {number} {quote shown.Groups[2].Value} {quote shown.Groups[1].Value}"
+    elif regexMatch.Success then $"shows {number} {quote regexMatch.Groups[2].Value} {quote regexMatch.Groups[1].Value}"
     else line.Replace("src/Regatta.Cli/bin/Release/net10.0", built)
 
 /// Fits on the first line of a page, which is its title.
@@ -59,11 +59,11 @@ let private preamble (endpoint: string) =
           "echo \"line $1 printed: $got\" >&2; exit 1; }" ]
 
 /// Runs all commands of a page in one shell; `adapt` replaces ports and paths.
-let run (path: string) (lines: string list) (endpoint: string) (scratch: Scratch) (adapt: string -> string) =
+let run (path: string) (lines: string list) (endpoint: string) (scratch: TempDirectory) (adapt: string -> string) =
     let script = lines |> List.mapi (fun index line -> toScript (index + 1) line |> adapt)
-    let file = scratch.Sub "commands.sh"
+    let file = scratch.PathOf "commands.sh"
     File.WriteAllLines(file, preamble endpoint :: List.tail script)
-    let result = Machine.run patience "bash" [ file ]
+    let result = Machine.run timeout "bash" [ file ]
 
     if result.ExitCode <> 0 then
         let logs =
@@ -78,13 +78,13 @@ let private replacePorts (ports: Map<string, int>) (text: string) =
     Regex.Replace(text.Replace("127.0.0.1:2379", "127.0.0.1:8447"), @"\b8[4-6]\d[3-7]\b", (fun port -> string ports[port.Value]))
 
 /// Runs a page on free ports, between the commands `before` and `after`. It may use the nodes of docs/examples/three-nodes.
-let private between (before: string list) (after: string list Lazy) name page =
+let private pageTestBetween (before: string list) (after: string list Lazy) name page =
     Case.ofTask name (fun () ->
         task {
             Machine.needsCommand page "curl"
             if (read page).Contains "promtool" then Machine.needsCommand page "promtool"
 
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let nodes = [ for first in [ "844"; "845"; "846"; "847"; "854" ] -> first, Ports.Take() ]
 
             try
@@ -102,7 +102,7 @@ let private between (before: string list) (after: string list Lazy) name page =
                         .Replace("/usr/share/regatta", Path.Combine(Build.repository, "docs"))
 
                 for file in DirectoryInfo(Path.Combine(Build.repository, examples)).GetFiles() do
-                    File.WriteAllText(scratch.Sub file.Name, adapt (File.ReadAllText file.FullName))
+                    File.WriteAllText(scratch.PathOf file.Name, adapt (File.ReadAllText file.FullName))
 
                 // The line after the title is blank, so line numbers stay the same.
                 let lines = shellLines (read page) |> List.updateAt 1 (String.concat "; " before)
@@ -112,18 +112,18 @@ let private between (before: string list) (after: string list Lazy) name page =
                     (taken :> IDisposable).Dispose()
         })
 
-let private withExampleNodes = between [] (lazy [])
+let private withExampleNodes = pageTestBetween [] (lazy [])
 
 /// The first of the two setups in "Rehearse a procedure" of docs/how-to/operations.md.
 let private atEmptySite =
-    between
+    pageTestBetween
         [ "mkdir /tmp/empty"
           "cd /tmp/empty"
           "{ regatta dev --nodes 1 --data-dir data --base-port 8443 > dev.log 2>&1 & }"
           "until curl -fs http://127.0.0.1:8446/readyz; do sleep 0.2; done" ]
         (lazy [])
 
-let private atRehearsalSite = between [ "source docs/examples/three-nodes/rehearsal.sh" ] (lazy [ "finish" ])
+let private atRehearsalSite = pageTestBetween [ "source docs/examples/three-nodes/rehearsal.sh" ] (lazy [ "finish" ])
 
 let private quickstart =
     withExampleNodes
@@ -131,7 +131,7 @@ let private quickstart =
         "docs/tutorials/quickstart.md"
 
 let private checklist =
-    between
+    pageTestBetween
         [ "unset REGATTA_ENDPOINTS"; "export XDG_CONFIG_HOME=/tmp/config" ]
         (lazy ([ "docs/how-to/add-site.md"; "docs/how-to/security.md" ] |> List.collect (read >> shellLines)))
         "the commands of docs/how-to/checklist.md set up three secure sites, and add-site.md and security.md continue with them"
@@ -190,9 +190,9 @@ let private copies =
 let private anchor (heading: string) = Regex.Replace(heading.ToLowerInvariant(), @"[^\w\- ]", "").Trim().Replace(' ', '-')
 
 /// Whether a file exists, and has the heading if there is one to look for.
-let leadsSomewhere (file: string) (heading: string) =
+let linkTargetExists (file: string) (heading: string) =
     let headings () =
-        [ for found in Regex.Matches(File.ReadAllText file, "^#+ (.*)$", RegexOptions.Multiline) -> anchor found.Groups[1].Value ]
+        [ for regexMatch in Regex.Matches(File.ReadAllText file, "^#+ (.*)$", RegexOptions.Multiline) -> anchor regexMatch.Groups[1].Value ]
 
     Path.Exists file && (heading = "" || List.contains heading (headings ()))
 
@@ -201,7 +201,7 @@ let private brokenLinks (page: string) =
 
     [ for link in Regex.Matches(File.ReadAllText full, @"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)") do
           let target = if link.Groups[1].Value = "" then full else Path.GetFullPath(Path.Combine(full, "..", link.Groups[1].Value))
-          if not (leadsSomewhere target link.Groups[2].Value) then $"{page}: {link.Value}" ]
+          if not (linkTargetExists target link.Groups[2].Value) then $"{page}: {link.Value}" ]
 
 let private links =
     testCase "all links in the documents lead to a file, and to a heading in it" (fun () ->
@@ -218,21 +218,21 @@ let private links =
         Expect.equal (List.collect brokenLinks pages) [] "broken links")
 
 /// Starts `regatta dev` as the README does, but on free ports; when it is ready, the ports of its nodes by those that the documents name.
-let startDev (scratch: Scratch) (command: string) =
+let startDev (scratch: TempDirectory) (command: string) =
     task {
         let arguments = List.ofArray (command.Split ' ') |> List.tail
-        let directory = if List.contains "--data-dir" arguments then [] else [ "--data-dir"; scratch.Sub "dev" ]
+        let directory = if List.contains "--data-dir" arguments then [] else [ "--data-dir"; scratch.PathOf "dev" ]
         let free = [ "--base-port"; "0" ] @ directory
         let node = NodeProcess.Start { Prefix = []; Regatta = Build.regatta; Arguments = arguments @ free; Rest = 0 }
 
         while not (Regex.IsMatch(node.Output, "^ready$", RegexOptions.Multiline)) do
             if node.HasExited then node.Fail $"`{command}` ended before it was ready"
 
-            do! Task.Delay(Readers.pause, TimeProvider.System)
+            do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
         let ports (pattern: string) (lastDigit: int) =
             Regex.Matches(node.Output, pattern, RegexOptions.Multiline)
-            |> Seq.map2 (fun first found -> $"{first}{lastDigit}", int found.Groups[1].Value) [ 844; 845; 846; 854; 864 ]
+            |> Seq.map2 (fun first regexMatch -> $"{first}{lastDigit}", int regexMatch.Groups[1].Value) [ 844; 845; 846; 854; 864 ]
 
         return node, Map(Seq.append (ports @":(\d+) +http://" 3) (ports @":\d+ +http://\S+:(\d+)" 6))
     }
@@ -242,14 +242,14 @@ let private dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
 /// Whether this is the command that a tutorial runs in its first terminal.
 let startsDev (line: string) = line.Contains " dev --sites "
 
-/// A page that starts `regatta dev` in one terminal and continues in another. The `sequels` are pages that then use the same sites.
-let private withDev name (page: string) (sequels: string list) =
+/// A page that starts `regatta dev` in one terminal and continues in another. The `followUpPages` are pages that then use the same sites.
+let private withDev name (page: string) (followUpPages: string list) =
     Case.ofTask name (fun () ->
         task {
             for command in [ "curl"; "python3" ] do
                 Machine.needsCommand page command
 
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let lines = shellLines (read page)
             let start = lines |> List.findIndex startsDev
             let inScratch (text: string) = text.Replace("/tmp/", scratch.Path + "/")
@@ -260,7 +260,7 @@ let private withDev name (page: string) (sequels: string list) =
             let firstSite = "export REGATTA_DEV_DIR=/tmp/dev REGATTA_CONTEXT=dev-eu"
             run page (List.updateAt start firstSite lines) "" scratch adapt
 
-            for sequel in sequels do
+            for sequel in followUpPages do
                 run sequel (shellLines (read sequel)) (adapt "127.0.0.1:8443") scratch adapt
         })
 
@@ -303,11 +303,11 @@ let private developer =
                 let page = "docs/tutorials/developer.md"
                 let sample = read "docs/examples/prices.cs"
 
-                for shown in Regex.Matches(read page, "^```csharp\n(.*?)^```$", RegexOptions.Multiline ||| RegexOptions.Singleline) do
-                    Expect.stringContains sample shown.Groups[1].Value "the page shows the sample"
+                for regexMatch in Regex.Matches(read page, "^```csharp\n(.*?)^```$", RegexOptions.Multiline ||| RegexOptions.Singleline) do
+                    Expect.stringContains sample regexMatch.Groups[1].Value "the page shows the sample"
 
                 Machine.needsCommand page "curl"
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 use application = Ports.Take()
                 let! dev, ports = startDev scratch "regatta dev --sites 2"
                 use _ = dev
@@ -322,7 +322,7 @@ let private largeTables =
     Case.ofTask $"the commands of {page} load and refresh Debian's GeoIP data, and read it at a follower site" (fun () ->
         task {
             Machine.needsCommand page "apt-get"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! dev, _ = startDev scratch "regatta dev --sites eu,us,asia"
             use _ = dev
             let lines = shellLines (read page) |> List.updateAt 1 "export REGATTA_DEV_DIR=/tmp/dev REGATTA_CONTEXT=dev-eu"

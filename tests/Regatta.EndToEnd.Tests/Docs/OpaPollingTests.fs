@@ -17,13 +17,13 @@ type private Opa(node: Node, waitSeconds: int) =
           "bundles.shop.polling.max_delay_seconds=3600" ]
 
     let program =
-        new Background(
+        new BackgroundProcess(
             "opa",
             [ "run"; "-s"; "--skip-version-check"; "-a"; "127.0.0.1:0"; "-l"; "debug"; "--set"; String.concat "," settings ]
         )
 
     member _.Count(text: string) = program.Lines |> List.filter (fun line -> line.Contains text) |> List.length
-    member opa.Logs(text: string, times: int) = program.Until($"{times} times '{text}'", fun () -> opa.Count text >= times)
+    member opa.WaitForLog(text: string, times: int) = program.WaitUntil($"{times} times '{text}'", fun () -> opa.Count text >= times)
 
     interface System.IDisposable with
         member _.Dispose() = (program :> System.IDisposable).Dispose()
@@ -33,7 +33,7 @@ let private activated = "Bundle loaded and activated"
 let private unchanged = "server replied with not modified"
 
 let tests =
-    drill "OPA sends one request per change or timeout, and keeps long polling after a 304, a cut link and a bad bundle" (fun fleet ->
+    onRealNodes "OPA sends one request per change or timeout, and keeps long polling after a 304, a cut link and a bad bundle" (fun fleet ->
         task {
             Machine.needsCommand "long polling" "opa"
             let! leader = fleet.Leader()
@@ -43,33 +43,33 @@ let tests =
             let publish (version: string) =
                 let bundle = fleet.Path "bundle"
                 File.WriteAllText(fleet.Path "shop.rego", $"package shop\nversion := {version}")
-                Machine.must "tar" [ "czf"; bundle; "-C"; fleet.Path ""; "shop.rego" ] |> ignore
-                Http.Table(leader.Ports, "default").Put("bundle", File.ReadAllBytes bundle) |> Http.is 200
+                Machine.runOrFail "tar" [ "czf"; bundle; "-C"; fleet.Path ""; "shop.rego" ] |> ignore
+                Http.Table(leader.Ports, "default").Put("bundle", File.ReadAllBytes bundle) |> Http.expectStatus 200
 
             let! revision = leader.Put("other", "key")
-            do! follower.Reaches revision
+            do! follower.WaitForRevision revision
             let elapsed = stopwatch ()
             use longWait = new Opa(follower, 600)
             use shortWait = new Opa(follower, 1)
 
             for version in 1..3 do
                 publish (string version)
-                do! longWait.Logs(activated, version)
-                do! shortWait.Logs(activated, version)
+                do! longWait.WaitForLog(activated, version)
+                do! shortWait.WaitForLog(activated, version)
                 leader.Link.Close()
-                do! shortWait.Logs(unchanged, shortWait.Count unchanged + 2)
+                do! shortWait.WaitForLog(unchanged, shortWait.Count unchanged + 2)
                 leader.Reconnect()
 
-            do! longWait.Logs(request, 4)
+            do! longWait.WaitForLog(request, 4)
             Expect.equal (longWait.Count request) 4 "three requests got a bundle, and one is waiting"
             // A slow machine only lowers the count.
             Expect.isLessThanOrEqual (shortWait.Count unchanged) (int (elapsed ()).TotalSeconds + 1) "at most one 304 per second"
 
             publish "unknown_function()"
-            do! longWait.Logs("Bundle activation failed", 5)
+            do! longWait.WaitForLog("Bundle activation failed", 5)
             Expect.isLessThanOrEqual (longWait.Count "Waiting 0s") 4 "OPA pauses from the second failure on"
 
             for version in 4..5 do
                 publish (string version)
-                do! longWait.Logs(activated, version)
+                do! longWait.WaitForLog(activated, version)
         })

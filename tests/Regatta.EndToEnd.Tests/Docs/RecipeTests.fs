@@ -43,13 +43,13 @@ let private nginx =
 
 /// Runs a guide section by section. Its background jobs keep running until it is disposed.
 /// `sites` maps the ports of `regatta dev` to the real ones. The file /tmp/NAME.env has the environment of root, ci or app.
-type private Guide(recipe: Recipe, scratch: Scratch, sites: Map<string, int>) =
+type private Guide(recipe: Recipe, scratch: TempDirectory, sites: Map<string, int>) =
     let programs = Ports.Take()
     let page = DocumentTests.read recipe.Page
     let lines = List.zip (List.ofArray (page.Split '\n')) (DocumentTests.shellLines page)
 
     let adapt (text: string) =
-        let port (found: Match) = defaultArg (sites.TryFind found.Value) (programs.Base + int found.Value % 10) |> string
+        let port (regexMatch: Match) = defaultArg (sites.TryFind regexMatch.Value) (programs.Base + int regexMatch.Value % 10) |> string
         Regex.Replace(text, @"\b(8[4-6]4[36]|900[1-4])\b", MatchEvaluator port).Replace("/tmp/", scratch.Path + "/")
 
     let section (heading: string) =
@@ -59,7 +59,7 @@ type private Guide(recipe: Recipe, scratch: Scratch, sites: Map<string, int>) =
         |> List.takeWhile (fun (text, _) -> not (text.StartsWith("## ", StringComparison.Ordinal)))
         |> List.map snd
 
-    let enter = section "Set up" |> List.find _.StartsWith("cd ", StringComparison.Ordinal)
+    let cdCommand = section "Set up" |> List.find _.StartsWith("cd ", StringComparison.Ordinal)
 
     let run (identity: string) (commands: string list) =
         let start =
@@ -77,7 +77,7 @@ type private Guide(recipe: Recipe, scratch: Scratch, sites: Map<string, int>) =
         "curl -fsS --oauth2-bearer \"${REGATTA_TOKEN:- }\" -H 'regatta-observer: true' "
         + $"'http://127.0.0.1:{port}/v1/kv/{recipe.Table}?consistency=global' | jq -e .items > /tmp/{port}.{name}"
 
-    do File.WriteAllText(scratch.Sub "jobs", "")
+    do File.WriteAllText(scratch.PathOf "jobs", "")
 
     member _.Run(identity, commands) = run identity commands
 
@@ -86,13 +86,13 @@ type private Guide(recipe: Recipe, scratch: Scratch, sites: Map<string, int>) =
         run "root" (List.map asApp (section "Set up"))
 
     /// Each guide's change is about Bob. With another name, it is a new change.
-    member _.Release(name: string) = run "ci" (enter :: [ for line in section "Release a change" -> line.Replace("bob", name) ])
+    member _.Release(name: string) = run "ci" (cdCommand :: [ for line in section "Release a change" -> line.Replace("bob", name) ])
 
     /// A change that is taken back leaves a newer revision on its key. Only the first ring may have one.
     member _.CatchBadChange() =
         run
             "ci"
-            [ enter
+            [ cdCommand
               "set -o pipefail"
               for port in [ 8546; 8646 ] do
                   save port "before"
@@ -104,11 +104,11 @@ type private Guide(recipe: Recipe, scratch: Scratch, sites: Map<string, int>) =
               $"regatta release log {recipe.Table} -o simple > /tmp/releases.log" ]
 
         for reason in recipe.Reasons do
-            Expect.isMatch (File.ReadAllText(scratch.Sub "releases.log")) reason "the release log"
+            Expect.isMatch (File.ReadAllText(scratch.PathOf "releases.log")) reason "the release log"
 
     interface IDisposable with
         member _.Dispose() =
-            for group in File.ReadAllLines(scratch.Sub "jobs") do
+            for group in File.ReadAllLines(scratch.PathOf "jobs") do
                 Machine.signal Signal.kill (-(int group)) |> ignore
 
             (programs :> IDisposable).Dispose()
@@ -120,12 +120,12 @@ let private asWritten (recipe: Recipe) =
     Case.ofTask $"the commands of {recipe.Page} release a good change, and stop bad ones at the first site" (fun () ->
         task {
             needsPrograms recipe
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! dev, ports = DocumentTests.startDev scratch "regatta dev --sites eu,us,asia"
             use _ = dev
 
             for name in identities do
-                File.WriteAllText(scratch.Sub $"{name}.env", $"export REGATTA_DEV_DIR={scratch.Path}/dev REGATTA_CONTEXT=dev-eu")
+                File.WriteAllText(scratch.PathOf $"{name}.env", $"export REGATTA_DEV_DIR={scratch.Path}/dev REGATTA_CONTEXT=dev-eu")
 
             use guide = new Guide(recipe, scratch, ports)
             guide.SetUp()
@@ -154,7 +154,7 @@ let private throughFailures (recipe: Recipe) =
         task {
             needsPrograms recipe
             Expect.stringContains (DocumentTests.read recipe.Page) $"`{recipe.Rights}`" "the guide names the rights"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! eu = fleet.Leader(named "eu")
             let us = fleet.FollowerSite([ eu ], 3, named "us")
             do! Fleet.Start us
@@ -165,7 +165,7 @@ let private throughFailures (recipe: Recipe) =
                       yield! [ $"{first}3", node.Ports.Clients; $"{first}6", node.Ports.Rest ] ]
 
             use guide = new Guide(recipe, scratch, Map ports)
-            File.WriteAllText(scratch.Sub "root.env", "")
+            File.WriteAllText(scratch.PathOf "root.env", "")
             guide.Run("root", secure recipe)
             guide.SetUp()
 
@@ -178,12 +178,12 @@ let private throughFailures (recipe: Recipe) =
             do! eu.Stop()
             guide.Run("root", [ "regatta site promote --context dev-us --force --yes"; "sed -i s/dev-eu/dev-us/ /tmp/*.env" ])
             guide.Release "dave"
-            let token = File.ReadAllText(scratch.Sub "app.token").Trim()
+            let token = File.ReadAllText(scratch.PathOf "app.token").Trim()
             let atUs = Http.Table(us.Head.Ports, recipe.Table).With("Authorization", $"Bearer {token}")
-            let elapsed, before = stopwatch (), atUs.Started()
+            let elapsed, before = stopwatch (), atUs.RequestCount()
             guide.CatchBadChange()
             // The test sends two requests, and OPA one per minute.
-            let requests = atUs.Started() - before
+            let requests = atUs.RequestCount() - before
             Expect.isTrue (requests >= 2 && requests <= 4 + int (elapsed ()).TotalMinutes) $"{requests} requests while nothing changed"
         })
 

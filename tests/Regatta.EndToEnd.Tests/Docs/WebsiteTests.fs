@@ -29,13 +29,13 @@ let private built =
 let private refused =
     testCase "docs/site refuses links to missing files and headings" (fun () ->
         Machine.needsCommand "the website" "node"
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
 
         for entry in repository.GetFileSystemInfos() do
-            if entry.Name <> "docs" then File.CreateSymbolicLink(scratch.Sub entry.Name, entry.FullName) |> ignore
+            if entry.Name <> "docs" then File.CreateSymbolicLink(scratch.PathOf entry.Name, entry.FullName) |> ignore
 
-        Machine.must "cp" [ "-r"; Path.Combine(repository.FullName, "docs"); scratch.Path ] |> ignore
-        File.AppendAllText(scratch.Sub "docs/how-to/undo.md", "[a](backup.md) [b](nothing.md) [c](backup.md#nothing)\n")
+        Machine.runOrFail "cp" [ "-r"; Path.Combine(repository.FullName, "docs"); scratch.Path ] |> ignore
+        File.AppendAllText(scratch.PathOf "docs/how-to/undo.md", "[a](backup.md) [b](nothing.md) [c](backup.md#nothing)\n")
 
         let result =
             Machine.run (TimeSpan.FromMinutes 1.) "sh" [ "-c"; $"cd {scratch.Path} && node docs/.vitepress/pages.mjs pages" ]

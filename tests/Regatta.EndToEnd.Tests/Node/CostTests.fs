@@ -14,13 +14,13 @@ open Regatta.Testing.Nodes
 /// Of all nodes together. A work item of the thread pool is a hand-over between threads, or a timer.
 type private Cost = { Bytes: float; WorkItems: float; WakeUps: float; Seconds: float }
 
-let private less (times: float) (part: Cost) (whole: Cost) =
+let private subtract (times: float) (part: Cost) (whole: Cost) =
     { Bytes = whole.Bytes - times * part.Bytes
       WorkItems = whole.WorkItems - times * part.WorkItems
       WakeUps = whole.WakeUps - times * part.WakeUps
       Seconds = whole.Seconds - times * part.Seconds }
 
-let private per (count: float) (cost: Cost) =
+let private divideBy (count: float) (cost: Cost) =
     { Bytes = cost.Bytes / count
       WorkItems = cost.WorkItems / count
       WakeUps = cost.WakeUps / count
@@ -36,7 +36,7 @@ let private wakeUps (node: NodeProcess) =
 
     if OperatingSystem.IsLinux() then IO.Directory.GetDirectories $"/proc/{node.Id}/task" |> Array.sumBy ofThread else 0.
 
-let private spent (http: HttpClient) (site: Site) =
+let private totalCost (http: HttpClient) (site: Site) =
     task {
         let! pages = Task.WhenAll [ for index in Site.All -> http.GetStringAsync $"http://127.0.0.1:{site.Rest index}/metrics" ]
 
@@ -57,10 +57,10 @@ let private measure http site (correct: Cost -> Cost) (work: unit -> Task) =
         let rounds = ResizeArray()
 
         for _ in 1..5 do
-            let! before = spent http site
+            let! before = totalCost http site
             do! work ()
-            let! after = spent http site
-            rounds.Add(after |> less 1.0 before |> correct)
+            let! after = totalCost http site
+            rounds.Add(after |> subtract 1.0 before |> correct)
 
         let median (part: Cost -> float) = rounds |> Seq.map part |> Seq.sort |> Seq.item 2
 
@@ -88,28 +88,33 @@ let private budgets =
             let! _ =
                 Task.WhenAll [ for number in 1..10 -> client.Tables.CreateAsync(CreateTableRequest(Name = $"t{number}")).ResponseAsync ]
 
-            do! site.Ready()
+            do! site.WaitUntilReady()
             let! scrape = measure http site id (fun () -> Task.CompletedTask)
 
             let! idle =
-                measure http site (less 1.0 scrape >> fun cost -> per cost.Seconds cost) (fun () -> Task.Delay(TimeSpan.FromSeconds 2.0))
+                measure http site (subtract 1.0 scrape >> fun cost -> divideBy cost.Seconds cost) (fun () ->
+                    Task.Delay(TimeSpan.FromSeconds 2.0))
 
             // One caller, because the size of batches depends on the machine.
             let ofCall (count: int) (call: unit -> Task) =
-                measure http site (less 1.0 scrape >> (fun cost -> less cost.Seconds idle cost) >> per (float count)) (fun () ->
-                    task {
-                        for _ in 1..count do
-                            do! call ()
-                    })
+                measure
+                    http
+                    site
+                    (subtract 1.0 scrape >> (fun cost -> subtract cost.Seconds idle cost) >> divideBy (float count))
+                    (fun () ->
+                        task {
+                            for _ in 1..count do
+                                do! call ()
+                        })
 
             let! put = ofCall 300 (fun () -> client.Put("key", String('v', 128)))
             let! get = ofCall 1000 (fun () -> client.Get("key", false))
             let all = [ "a put", put, 19_500., 20.; "a get", get, 3_200., 8.; "an idle second", idle, 530_000., 470. ]
 
             for name, cost, _, _ in all do
-                Report.fact $"%s{name} costs three nodes %.0f{cost.Bytes} allocated bytes and %.1f{cost.WorkItems} work items"
+                Report.record $"%s{name} costs three nodes %.0f{cost.Bytes} allocated bytes and %.1f{cost.WorkItems} work items"
 
-            Report.fact $"three idle nodes wake up %.0f{idle.WakeUps} times a second"
+            Report.record $"three idle nodes wake up %.0f{idle.WakeUps} times a second"
             Expect.isLessThan idle.WakeUps 620. "wake-ups of an idle second"
 
             for name, cost, bytes, workItems in all do
@@ -121,10 +126,10 @@ let private budgets =
 let private smallHeap (values: int) (bytes: int) =
     Case.ofTask $"a follower node with a heap of 96 MiB fetches 20 tables of {values} values of {bytes} bytes" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use leaderPorts = Ports.Take()
             use ports = Ports.Take()
-            use! _leader = Rounds.ready (Launch.leader (scratch.Sub "leader") leaderPorts [])
+            use! _leader = Rounds.startReady (Launch.leader (scratch.PathOf "leader") leaderPorts [])
             let tables = [ for number in 1..20 -> $"t{number}" ]
 
             for table in tables do
@@ -132,12 +137,12 @@ let private smallHeap (values: int) (bytes: int) =
                 do! client.Tables.CreateAsync(CreateTableRequest(Name = table)).ResponseAsync :> Task
                 do! Task.WhenAll [ for key in 1..values -> client.Put($"k{key}", String('v', bytes)) :> Task ]
 
-            let start = Launch.followerNode [ $"http://127.0.0.1:{leaderPorts.Replication}" ] 1 (scratch.Sub "follower") [ ports ] []
-            use! follower = Rounds.ready { start with Prefix = [ "env"; $"DOTNET_GCHeapHardLimit={96 <<< 20:x}" ] }
+            let start = Launch.followerNode [ $"http://127.0.0.1:{leaderPorts.Replication}" ] 1 (scratch.PathOf "follower") [ ports ] []
+            use! follower = Rounds.startReady { start with Prefix = [ "env"; $"DOTNET_GCHeapHardLimit={96 <<< 20:x}" ] }
 
             for table in tables do
                 use client = new Client(ports.Clients, table)
-                do! client.Await(int64 values) :> Task
+                do! client.WaitForRevision(int64 values) :> Task
 
             Expect.isFalse (follower.Output.Contains "OutOfMemory") follower.Output
         })

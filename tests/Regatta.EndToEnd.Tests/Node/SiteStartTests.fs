@@ -11,26 +11,28 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private refused (site: Site) (index: int) =
+let private refusedMessage (site: Site) (index: int) =
     $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) cannot be reached: connection refused"
 
-let private unheard (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) is not connected"
+let private notConnectedMessage (site: Site) (index: int) = $"node {index + 1} (127.0.0.1:{site.Nodes[index].Ports.Raft}) is not connected"
 
 /// Generous, as a node's own.
-let private patience = TimeSpan.FromSeconds 120.0
+let private timeout = TimeSpan.FromSeconds 120.0
 
 /// Waits until /readyz contains all of these texts. A node that was ready does not notice at once that the others are down.
-let private says (site: Site) (index: int) (parts: string list) =
+let private waitForReadyz (site: Site) (index: int) (parts: string list) =
     task {
-        let since = Stopwatch.StartNew()
+        let stopwatch = Stopwatch.StartNew()
         let mutable waiting = true
 
         while waiting do
             match!
-                site.Node(index).Settled(fun text -> parts |> List.forall (fun part -> text.Contains(part, StringComparison.Ordinal)))
+                site
+                    .Node(index)
+                    .WaitForStartup(fun text -> parts |> List.forall (fun part -> text.Contains(part, StringComparison.Ordinal)))
             with
             | NotReady _ -> waiting <- false
-            | Ready when since.Elapsed < patience -> do! Task.Delay(Readers.pause, TimeProvider.System)
+            | Ready when stopwatch.Elapsed < timeout -> do! Task.Delay(Readers.retryDelay, TimeProvider.System)
             | Ready
             | Ended -> site.Fail $"node {index + 1} was to say %A{parts}, and is ready or has ended"
     }
@@ -42,48 +44,48 @@ let private waiting =
             site.Start 0
 
             do!
-                says
+                waitForReadyz
                     site
                     0
                     [ "its disk is empty, and no other node belongs to a site yet. Start the other nodes"
                       "0 of 2 answer this node"
-                      refused site 1
-                      refused site 2 ]
+                      refusedMessage site 1
+                      refusedMessage site 2 ]
 
             site.Start 1
             site.Start 2
-            do! site.Ready()
+            do! site.WaitUntilReady()
             do! site.Kill [ 0; 1 ]
-            do! says site 2 [ "waiting for leaders of 1 of 1 tables: default"; "node 1 ("; "node 2 (" ]
+            do! waitForReadyz site 2 [ "waiting for leaders of 1 of 1 tables: default"; "node 1 ("; "node 2 (" ]
             do! site.Kill [ 2 ]
             site.Start 2
             let majority = "the node is starting: waiting for 1 of 2 other nodes to form a majority"
             // The others would dial it.
-            do! says site 2 [ majority; unheard site 0; unheard site 1 ]
+            do! waitForReadyz site 2 [ majority; notConnectedMessage site 0; notConnectedMessage site 1 ]
             do! site.Kill [ 2 ]
             site.Start 0
-            do! says site 0 [ majority; refused site 1; refused site 2 ]
+            do! waitForReadyz site 0 [ majority; refusedMessage site 1; refusedMessage site 2 ]
             Directory.Delete(site.Data 2, true)
             site.Start 2
 
             do!
-                says
+                waitForReadyz
                     site
                     2
                     [ "fetching table 'catalogue' to replace a lost disk"
                       "waiting for node 2: all other nodes must answer"
-                      unheard site 1 ]
+                      notConnectedMessage site 1 ]
 
             site.Start 1
-            do! site.Ready()
+            do! site.WaitUntilReady()
         })
 
 let private tableless =
-    drill "a follower site of a leader site without tables is ready and serves calls, also the nodes that do not pull" (fun fleet ->
+    onRealNodes "a follower site of a leader site without tables is ready and serves calls, also the nodes that do not pull" (fun fleet ->
         task {
             let leader = fleet.Site("leader", 1, withoutEtcd).Head
             do! leader.Start()
-            use site = new Site([], upstreamOf = (fun _ -> leader.AddressForSites), hosting = InProcess)
+            use site = new Site([], upstreamOf = (fun _ -> leader.ReplicationAddress), hosting = InProcess)
             do! site.StartAll()
 
             for client in site.Clients do
@@ -92,57 +94,59 @@ let private tableless =
         })
 
 /// Bytes per second for snapshots: fetching the large table takes longer than deleting it, and everything else is quick.
-let private slowly = [ "--raft.rate-limit-bytes"; "200000" ]
+let private rateLimitOptions = [ "--raft.rate-limit-bytes"; "200000" ]
 
 let private deletedMeanwhile =
     Case.ofTask
         "a node with a new disk does not wait for a table that is deleted while it is fetched, and keeps none of its files"
         (fun () ->
             task {
-                use site = new Site(slowly)
+                use site = new Site(rateLimitOptions)
                 do! site.StartAll()
                 let tables = site.Clients[0].Tables
                 let! created = tables.CreateAsync(CreateTableRequest(Name = "big")).ResponseAsync
-                use big = new Client(site.Port 0, "big", patience)
-                let draw = Random Seed.current
+                use big = new Client(site.Port 0, "big", timeout)
+                let random = Random Seed.current
 
                 for index in 1..40 do
                     let bytes = Array.zeroCreate 150_000
-                    draw.NextBytes bytes
+                    random.NextBytes bytes
                     let! _ = big.Put($"key-{index}", Convert.ToBase64String bytes)
                     ()
 
                 let! status = site.Clients[0].Status()
-                let giver = int status.Tables["big"].Leader - 1
-                let lost = Site.Except giver |> List.last
-                do! site.Kill [ lost ]
-                Directory.Delete(site.Data lost, true)
-                site.Start lost
+                let sourceNode = int status.Tables["big"].Leader - 1
+                let lostNode = Site.Except sourceNode |> List.last
+                do! site.Kill [ lostNode ]
+                Directory.Delete(site.Data lostNode, true)
+                site.Start lostNode
                 let fetching = $"Group {created.Id}: fetching snapshot"
 
-                match! site.Node(lost).Settled(fun _ -> site.Node(lost).Output.Contains(fetching, StringComparison.Ordinal)) with
+                match!
+                    site.Node(lostNode).WaitForStartup(fun _ -> site.Node(lostNode).Output.Contains(fetching, StringComparison.Ordinal))
+                with
                 | NotReady _ -> ()
                 | Ready
-                | Ended -> site.Fail $"node {lost + 1} was to fetch a table of 8 MB at 200 kB a second, and is ready or has ended"
+                | Ended -> site.Fail $"node {lostNode + 1} was to fetch a table of 8 MB at 200 kB a second, and is ready or has ended"
 
                 let! _ = tables.DeleteAsync(DeleteTableRequest(Name = "big")).ResponseAsync
                 // Its snapshots that are still open would be served.
-                do! site.Kill [ giver ]
-                site.Start giver
-                do! site.Ready()
-                let! served = site.Tables lost
+                do! site.Kill [ sourceNode ]
+                site.Start sourceNode
+                do! site.WaitUntilReady()
+                let! served = site.Tables lostNode
                 Expect.equal served [ Launch.table ] "what the node serves"
 
                 // A node is ready before it has deleted the files of dropped tables.
                 let isLeft () =
                     try
-                        Directory.EnumerateFileSystemEntries(site.Data lost, "*", SearchOption.AllDirectories)
+                        Directory.EnumerateFileSystemEntries(site.Data lostNode, "*", SearchOption.AllDirectories)
                         |> Seq.exists (fun path -> path.Split(Path.DirectorySeparatorChar) |> Array.contains created.Id)
                     with :? DirectoryNotFoundException ->
                         true
 
                 while isLeft () do
-                    do! Task.Delay(Readers.pause, TimeProvider.System)
+                    do! Task.Delay(Readers.retryDelay, TimeProvider.System)
             })
 
 let tests = Expecto.Tests.testList "starts" [ waiting; tableless; deletedMeanwhile ]

@@ -19,36 +19,36 @@ let private tenSeconds = TimeSpan.FromSeconds 10.0
 let private stopsCleanly =
     Case.ofTask "SIGTERM under load: exit code 0 within 10 s, and all data exists after a restart" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            let draw = Random Seed.current
+            let random = Random Seed.current
             let workload = Workload(Seed.current, size)
-            let start = Launch.dev (scratch.Sub "data") ports
+            let start = Launch.dev (scratch.PathOf "data") ports
             let totals = Totals()
             let mutable state = TableState.empty
             let mutable operations = []
             let stops = Scale.pick 1 20
 
             for stop in 1 .. stops + 1 do
-                use! node = Rounds.ready start
+                use! node = Rounds.startReady start
                 use client = Rounds.client ports
                 let! round = Rounds.verify $"after stop {stop - 1}" node client workload state operations
                 totals.Add round
-                Expect.equal round.UnknownButHappened 0 $"writes that happened before stop {stop - 1} and were not answered"
+                Expect.equal round.UnknownButApplied 0 $"writes that happened before stop {stop - 1} and were not answered"
                 state <- round.State
 
                 if stop <= stops then
-                    let running = workload.Start(client, state, draw.Next(100, 1500))
+                    let running = workload.Start(client, state, random.Next(100, 1500))
                     do! running.Loaded
                     let! code = node.Terminate tenSeconds
                     Expect.equal code 0 $"the exit code of stop {stop}; the node printed:\n{node.Output}"
                     let! calls = running.Finished
                     operations <- calls
 
-            Report.fact $"SIGTERM: {stops} stops under load, {totals.Text}"
+            Report.record $"SIGTERM: {stops} stops under load, {totals.Summary}"
         })
 
-let private reaches (site: Site) (revision: int64) =
+let private waitForRevision (site: Site) (revision: int64) =
     task {
         use limit = new CancellationTokenSource(TimeSpan.FromMinutes 2.0)
 
@@ -56,7 +56,7 @@ let private reaches (site: Site) (revision: int64) =
             task { let! status = site.Status 0 in return status |> Option.exists (fun table -> int64 table.Revision >= revision) }
 
         while! task { let! isReached = reached () in return not isReached } do
-            do! Task.Delay(Readers.pause, TimeProvider.System, limit.Token)
+            do! Task.Delay(Readers.retryDelay, TimeProvider.System, limit.Token)
     }
 
 /// Writes until `stop`, through a new connection after so many writes. The first node that it asks is `first`.
@@ -68,10 +68,10 @@ let private write (site: Site) (first: int) (perConnection: int) (stop: Task) (f
 
         while not stop.IsCompleted do
             use client = new RegattaClient(ClientOptions(Endpoints = endpoints, Timeout = TimeSpan.FromMinutes 1.0))
-            let mutable left = perConnection
+            let mutable remaining = perConnection
 
-            while left > 0 && not stop.IsCompleted do
-                left <- left - 1
+            while remaining > 0 && not stop.IsCompleted do
+                remaining <- remaining - 1
 
                 try
                     let! _ = client.Kv.PutAsync(request, CancellationToken.None)
@@ -103,7 +103,7 @@ let private rollingRestart =
                           for perConnection in [ 1; 1; 10; Int32.MaxValue ] -> write site first perConnection stop.Task failures ]
 
                 try
-                    do! reaches site (written + 200L)
+                    do! waitForRevision site (written + 200L)
                     let! code = site.Node(index).Terminate tenSeconds
                     if code <> 0 then site.Fail $"node {index + 1} ended with exit code {code}"
                 finally
@@ -114,28 +114,28 @@ let private rollingRestart =
                 let broken = failures |> Seq.filter (isLate >> not) |> Seq.countBy id |> List.ofSeq
                 if not broken.IsEmpty then site.Fail $"failed writes: %A{broken}"
                 site.Start index
-                do! site.Ready()
+                do! site.WaitUntilReady()
 
-            let! revision = site.Agree()
+            let! revision = site.WaitForAgreement()
             Expect.isGreaterThanOrEqual revision written "no acknowledged write is missing"
             Expect.isLessThanOrEqual revision (written + int64 failures.Count) "no write was applied twice"
 
-            Report.fact
+            Report.record
                 $"SIGTERM in a site: {restarts} stops under load, {written} writes, none broken off; {failures.Count} answered too late"
         })
 
 let private refusesASecondProcess =
     Case.ofTask "a second process on the same data directory is refused with a message, and the first one continues" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
             use otherPorts = Ports.Take()
-            let data = scratch.Sub "data"
-            use! first = Rounds.ready (Launch.leader data ports [])
+            let data = scratch.PathOf "data"
+            use! first = Rounds.startReady (Launch.leader data ports [])
             use client = Rounds.client ports
             let! before = client.Put("key", "before")
             use second = NodeProcess.Start(Launch.leader data otherPorts [])
-            let! code = second.Exit(TimeSpan.FromSeconds 60.0)
+            let! code = second.WaitForExit(TimeSpan.FromSeconds 60.0)
             Expect.notEqual code 0 "the second process's exit code"
             Expect.stringContains second.Output data "the second process names the directory"
             let! after = client.Put("key", "after")
@@ -146,18 +146,18 @@ let private refusesASecondProcess =
 let private tellsSystemd =
     Case.ofTask "systemd is told that the node is ready" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
             Needs.linux "systemd"
             use socket = new Socket(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified)
-            socket.Bind(UnixDomainSocketEndPoint(scratch.Sub "notify"))
-            let asService = [ "env"; $"""NOTIFY_SOCKET={scratch.Sub "notify"}""" ]
-            use node = NodeProcess.Start { Launch.leader (scratch.Sub "data") ports [] with Prefix = asService }
+            socket.Bind(UnixDomainSocketEndPoint(scratch.PathOf "notify"))
+            let asService = [ "env"; $"""NOTIFY_SOCKET={scratch.PathOf "notify"}""" ]
+            use node = NodeProcess.Start { Launch.leader (scratch.PathOf "data") ports [] with Prefix = asService }
             let message = Array.zeroCreate<byte> 100
             use limit = new CancellationTokenSource(TimeSpan.FromMinutes 2.0)
             let! length = socket.ReceiveAsync(Memory message, limit.Token)
             Expect.equal (Encoding.UTF8.GetString(message, 0, length)) "READY=1" "the message"
-            do! node.Ready()
+            do! node.WaitForReady()
         })
 
 let tests = testList "start and stop" [ stopsCleanly; refusesASecondProcess; tellsSystemd; Tier.long rollingRestart ]

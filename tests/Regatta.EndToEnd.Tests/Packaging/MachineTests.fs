@@ -11,14 +11,14 @@ let private commands = Page.commands "docs/how-to/services.md"
 let private start = "tests/Regatta.EndToEnd.Tests/Packaging/machines.sh"
 
 /// What the dashboard for sites asks Prometheus for, repeated until it has asked the nodes.
-let private showsLag =
+let private lagCheckScript =
     let dashboard = File.ReadAllText(Path.Combine(Build.repository, "docs/monitoring/dashboards/sites.json"))
     let lag = """max by (site) (regatta_staleness_seconds{job="regatta"})"""
     Expect.stringContains dashboard (lag.Replace("\"", "\\\"")) "the dashboard's query"
     let ask = $"nsenter -t ${{pid[here]}} -n curl -fsG http://127.0.0.1:9090/api/v1/query --data-urlencode 'query={lag}'"
     $"until {ask} | grep follower; do sleep 0.5; done"
 
-let private oneMachine (scratch: Scratch) =
+let private oneMachine (scratch: TempDirectory) =
     let page = commands "Two sites on one machine"
     Expect.isLessThanOrEqual page.Length 15 "commands from an empty machine to dashboards"
 
@@ -31,11 +31,11 @@ let private oneMachine (scratch: Scratch) =
            "boot here --private-network"
            "on here sh -c 'cat > /tmp/regatta_1_all.deb' < $machines/regatta_*.deb"
            "on here sh -c 'cat > /root/page.sh' <<'PAGE'" ]
-         @ Page.strict
+         @ Page.strictPreamble
          @ page
          @ [ "PAGE"
              "on here bash -l /root/page.sh"
-             showsLag
+             lagCheckScript
              // They run again after an upgrade that has failed.
              "broken | on here sh -c 'cat > /tmp/broken.deb && ! dpkg -i /tmp/broken.deb'"
              "on here timeout 120 sh -c 'until regatta kv put upgrade failed; do sleep 0.5; done'"
@@ -46,14 +46,14 @@ let private oneMachine (scratch: Scratch) =
              "shows 'hello, world' on here regatta kv get --endpoints 127.0.0.1:8543 greeting" ])
 
 /// Clients write while the page upgrades the nodes.
-let private threeMachines (scratch: Scratch) =
+let private threeMachines (scratch: TempDirectory) =
     let page = commands "One site on three machines"
     let upgrade = page |> List.findIndexBack _.StartsWith("for n in")
     // With the page's longer election timeout: after an election, which a busy machine may cause, a write may have an unknown outcome.
     let options = [ "One site on three machines"; "Good to know" ] |> List.collect (Page.files "docs/how-to/services.md")
-    File.WriteAllText(scratch.Sub "node.yaml", String.concat "" options)
-    File.WriteAllText(scratch.Sub "regatta", $"#!/bin/sh\nexec {Build.regatta} \"$@\"\n")
-    File.SetUnixFileMode(scratch.Sub "regatta", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
+    File.WriteAllText(scratch.PathOf "node.yaml", String.concat "" options)
+    File.WriteAllText(scratch.PathOf "regatta", $"#!/bin/sh\nexec {Build.regatta} \"$@\"\n")
+    File.SetUnixFileMode(scratch.PathOf "regatta", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
 
     Page.run
         scratch
@@ -82,7 +82,7 @@ let private services =
             for name in [ "systemd-nspawn"; "debootstrap"; "dpkg-deb"; "curl" ] do
                 Machine.needsCommand "machines with systemd" name
 
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let make = (commands "# Run nodes as systemd services").Head.Replace("/tmp", scratch.Path)
             Page.run scratch [] [ make; $"{start} {scratch.Path}" ]
             let trial = $"cd '{Build.repository}'; machines={scratch.Path}; . {start}; boot trial --private-network"

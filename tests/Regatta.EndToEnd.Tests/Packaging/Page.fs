@@ -9,8 +9,8 @@ open Regatta.Testing.Nodes
 
 /// `command   # output` compares what the command prints.
 let private toScript (line: string) =
-    let shown = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
-    if shown.Success then $"shows '{shown.Groups[2].Value}' {shown.Groups[1].Value}" else line
+    let regexMatch = Regex.Match(line, @"^(.*\S) {2,}# (.+)$")
+    if regexMatch.Success then $"shows '{regexMatch.Groups[2].Value}' {regexMatch.Groups[1].Value}" else line
 
 /// The code blocks of a language below a heading, those of its subheadings included.
 let private blocks (language: string) (file: string) (heading: string) =
@@ -27,21 +27,21 @@ let commands file heading =
           yield! block.Split('\n', StringSplitOptions.RemoveEmptyEntries) |> Seq.map toScript ]
 
 /// The first lines of a script that ends at the first command that fails, and says which.
-let strict =
+let strictPreamble =
     [ "set -em"
       "trap 'echo \"failed: $BASH_COMMAND\" >&2' ERR"
       "shows() { local got; got=$(\"${@:2}\"); [ \"$got\" = \"$1\" ] || { echo \"${*:2} printed: $got\" >&2; exit 1; }; }" ]
 
 /// Runs a script in the root directory of the repository. `prefix` is the command that starts its shell.
-let run (scratch: Scratch) (prefix: string list) (lines: string list) =
-    let file = scratch.Sub "commands.sh"
+let run (scratch: TempDirectory) (prefix: string list) (lines: string list) =
+    let file = scratch.PathOf "commands.sh"
 
     let preamble =
         [ $"cd '{Build.repository}'"
           "export no_proxy='*' DOTNET_NOLOGO=1 REGATTA_TIMEOUT=60s"
           "trap 'kill -KILL $(jobs -p) 2> /dev/null || true' EXIT" ]
 
-    File.WriteAllLines(file, strict @ preamble @ lines)
+    File.WriteAllLines(file, strictPreamble @ preamble @ lines)
     let command = prefix @ [ "bash"; file ]
     let result = Machine.run (TimeSpan.FromMinutes 30.) command.Head command.Tail
 

@@ -17,15 +17,15 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private patience = TimeSpan.FromSeconds 60.0
+let private timeout = TimeSpan.FromSeconds 60.0
 
 /// A node's options for these files.
 let private tls (files: CertificateFiles) = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
 
-let private connect (site: Site) index certificates = new Client(site.Port index, Launch.table, patience, certificates)
+let private connect (site: Site) index certificates = new Client(site.Port index, Launch.table, timeout, certificates)
 
 /// Whether a node and a client with these certificates accept each other.
-let private gets (site: Site) index certificates =
+let private canConnect (site: Site) index certificates =
     task {
         use client = connect site index certificates
 
@@ -37,29 +37,29 @@ let private gets (site: Site) index certificates =
     }
 
 /// Waits until all nodes have read their changed files again.
-let private untilAll (site: Site) certificates isIn =
+let private untilAll (site: Site) certificates isAccepted =
     task {
         for index in Site.All do
             let mutable waits = true
 
             while waits do
-                let! isNow = gets site index certificates
-                waits <- isNow <> isIn
-                if waits then do! Task.Delay(Readers.pause, TimeProvider.System)
+                let! isNow = canConnect site index certificates
+                waits <- isNow <> isAccepted
+                if waits then do! Task.Delay(Readers.retryDelay, TimeProvider.System)
     }
 
 /// Reads and writes until stopped, with a new connection after so many calls: how many there were, and what failed.
-let private serve site index certificates callsPerConnection (stop: CancellationToken) =
+let private runLoad site index certificates callsPerConnection (stop: CancellationToken) =
     task {
         let failures = ResizeArray<string>()
         let mutable count = 0
 
         while not stop.IsCancellationRequested do
             use client = connect site index certificates
-            let mutable left = callsPerConnection
+            let mutable remaining = callsPerConnection
 
-            while left > 0 && not stop.IsCancellationRequested do
-                left <- left - 1
+            while remaining > 0 && not stop.IsCancellationRequested do
+                remaining <- remaining - 1
                 count <- count + 1
 
                 try
@@ -78,43 +78,43 @@ let private serve site index certificates callsPerConnection (stop: Cancellation
 let private replaced =
     Case.ofTask "the CA and all certificates of a site are replaced under load, and no call fails" (fun () ->
         task {
-            use scratch = new Scratch()
-            let issued = IssuedCertificates(scratch.Sub "certificates")
-            issued.Found "former"
-            issued.Found "next"
+            use scratch = new TempDirectory()
+            let issued = IssuedCertificates(scratch.PathOf "certificates")
+            issued.CreateAuthority "former"
+            issued.CreateAuthority "next"
             issued.Trust("trusted", [ "former" ])
             issued.Issue("former", "node", [ "127.0.0.1" ])
             issued.Issue("former", "client", [])
             issued.Issue("former", "late", [])
             issued.Issue("next", "early", [])
-            let own = issued.Store(Some "client", "trusted")
+            let clientStore = issued.Store(Some "client", "trusted")
 
-            use site = new Site(tls (issued.Files(Some "node", "trusted")), certificates = own)
+            use site = new Site(tls (issued.Files(Some "node", "trusted")), certificates = clientStore)
 
             do! site.StartAll()
             use stop = new CancellationTokenSource()
 
             let load =
                 [ for index in Site.All do
-                      serve site index own 10 stop.Token
-                      serve site index own Int32.MaxValue stop.Token ]
+                      runLoad site index clientStore 10 stop.Token
+                      runLoad site index clientStore Int32.MaxValue stop.Token ]
 
             // As docs/how-to/security.md says: first trust both, then replace, then trust the next one only.
             issued.Trust("trusted", [ "former"; "next" ])
             do! untilAll site (issued.Store(Some "early", "trusted")) true
             issued.Issue("next", "node", [ "127.0.0.1" ])
             do! untilAll site (issued.Store(Some "early", "next")) true
-            let former = own.Current.NotAfter
+            let oldExpiry = clientStore.Current.NotAfter
             issued.Issue("next", "client", [], 0.1)
 
-            while own.Current.NotAfter = former do
-                do! Task.Delay(Readers.pause, TimeProvider.System)
+            while clientStore.Current.NotAfter = oldExpiry do
+                do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
             issued.Trust("trusted", [ "next" ])
             do! untilAll site (issued.Store(Some "late", "next")) false
             stop.Cancel()
             let! results = Task.WhenAll load
-            Report.fact $"certificates replaced under load: {results |> Array.sumBy fst} calls"
+            Report.record $"certificates replaced under load: {results |> Array.sumBy fst} calls"
 
             match results |> Seq.collect snd |> List.ofSeq with
             | [] -> ()
@@ -124,25 +124,25 @@ let private replaced =
             for index in Site.All do
                 do! site.Kill [ index ]
                 site.Start index
-                do! site.Ready()
+                do! site.WaitUntilReady()
 
-            let! _ = site.Agree()
+            let! _ = site.WaitForAgreement()
             ()
         })
 
 let private revoked =
-    drill "a right that is revoked at the leader site ends watches and reads at a follower site" (fun fleet ->
+    onRealNodes "a right that is revoked at the leader site ends watches and reads at a follower site" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             issued.Issue("ca", "node", [ "127.0.0.1" ])
             issued.Issue("ca", "root", [])
             issued.Issue("ca", "alice", [])
             let options = tls (issued.Files(Some "node", "ca"))
             let! leader = fleet.Leader options
             let! follower = fleet.Follower(leader, options)
-            use root = new Client(leader.Ports.Clients, Launch.table, patience, issued.Store(Some "root", "ca"))
-            use alice = new Client(follower.Ports.Clients, Launch.table, patience, issued.Store(Some "alice", "ca"))
+            use root = new Client(leader.Ports.Clients, Launch.table, timeout, issued.Store(Some "root", "ca"))
+            use alice = new Client(follower.Ports.Clients, Launch.table, timeout, issued.Store(Some "alice", "ca"))
 
             let reads () =
                 task {
@@ -161,18 +161,18 @@ let private revoked =
             let! _ = root.Access.GrantAsync right
             do! until true
             use watch = alice.Kv.Watch()
-            do! watch.RequestStream.WriteAsync(WatchRequest(Create = WatchPlace().Create Launch.table))
+            do! watch.RequestStream.WriteAsync(WatchRequest(Create = WatchCursor().ToRequest Launch.table))
             let! _ = watch.ResponseStream.MoveNext CancellationToken.None
             Expect.isTrue watch.ResponseStream.Current.Created "it watches"
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let! _ = root.Access.RevokeAsync right
 
             while isNull watch.ResponseStream.Current.End do
                 let! isOpen = watch.ResponseStream.MoveNext CancellationToken.None
                 Expect.isTrue isOpen "the watch ends before its stream"
 
-            Report.fact
-                $"a watch at a follower site ended {since.Elapsed.TotalSeconds:f2} s after its right was revoked at the leader site"
+            Report.record
+                $"a watch at a follower site ended {stopwatch.Elapsed.TotalSeconds:f2} s after its right was revoked at the leader site"
 
             Expect.equal (enum<StatusCode> watch.ResponseStream.Current.End.Code) StatusCode.PermissionDenied "the reason"
             do! until false
@@ -183,7 +183,7 @@ let private tools: (string * (string -> string list -> CommandOutput) * (Command
     // MemberList, with an empty message.
     let grpc (address: string) certificate =
         Machine.run
-            patience
+            timeout
             "bash"
             ([ "-c"
                "printf '\\0\\0\\0\\0\\0' | curl --silent --show-error --verbose --noproxy '*' --http2 --data-binary @- --output /dev/null -H 'content-type: application/grpc' -H 'te: trailers' \"$@\""
@@ -204,7 +204,7 @@ let private tools: (string * (string -> string list -> CommandOutput) * (Command
         // HTTP/2, and a frame that ends the connection.
         let frames = @"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0\0\0\10\7\0\0\0\0\0\0\0\0\0\0\0\0\0"
         let request = $"printf '{frames}' | openssl s_client -quiet -alpn h2 -verify_return_error \"$@\""
-        Machine.run patience "bash" ([ "-c"; request; "openssl"; "-connect"; address ] @ renamed)
+        Machine.run timeout "bash" ([ "-c"; request; "openssl"; "-connect"; address ] @ renamed)
 
     [ "curl", grpc, (fun output -> output.Error.Contains("grpc-status: 0", StringComparison.Ordinal))
       "openssl s_client", handshake, (fun output -> output.Out.Length > 0) ]
@@ -212,37 +212,37 @@ let private tools: (string * (string -> string list -> CommandOutput) * (Command
 let private foreignTools =
     Case.ofTask "curl and openssl get in with a certificate of the right CA only" (fun () ->
         task {
-            use scratch = new Scratch()
-            let issued = IssuedCertificates(scratch.Sub "certificates")
-            issued.Found "ca"
-            issued.Found "stranger-ca"
+            use scratch = new TempDirectory()
+            let issued = IssuedCertificates(scratch.PathOf "certificates")
+            issued.CreateAuthority "ca"
+            issued.CreateAuthority "stranger-ca"
             issued.Issue("ca", "node", [ "127.0.0.1" ])
             issued.Issue("ca", "client", [])
             issued.Issue("stranger-ca", "stranger", [])
             use ports = Ports.Take()
-            use! _ = Rounds.ready (Launch.leader (scratch.Sub "data") ports (tls (issued.Files(Some "node", "ca"))))
+            use! _ = Rounds.startReady (Launch.leader (scratch.PathOf "data") ports (tls (issued.Files(Some "node", "ca"))))
 
-            for name, call, isIn in tools do
+            for name, call, isAccepted in tools do
                 Machine.needsCommand name (name.Split(' ')[0])
 
                 for certificate, expected in [ Some "client", true; Some "stranger", false; None, false ] do
                     let files = issued.Files(certificate, "ca")
-                    let own = if certificate.IsSome then [ "--cert"; files.Certificate; "--key"; files.Key ] else []
-                    let output = call $"127.0.0.1:{ports.Clients}" ([ "--cacert"; files.Authorities ] @ own)
-                    Expect.equal (isIn output) expected $"{name} with %A{certificate}: {output.Error}{output.Out}"
+                    let certificateArgs = if certificate.IsSome then [ "--cert"; files.Certificate; "--key"; files.Key ] else []
+                    let output = call $"127.0.0.1:{ports.Clients}" ([ "--cacert"; files.Authorities ] @ certificateArgs)
+                    Expect.equal (isAccepted output) expected $"{name} with %A{certificate}: {output.Error}{output.Out}"
         })
 
 /// One connection that makes no sense to a node, or ends too early.
-let private nonsense (draw: Random) (port: int) =
+let private sendGarbage (random: Random) (port: int) =
     task {
         try
             use client = new TcpClient(NoDelay = true)
             do! client.ConnectAsync("127.0.0.1", port)
             let stream = client.GetStream()
-            let noise = Array.zeroCreate<byte>(draw.Next 600)
-            draw.NextBytes noise
+            let noise = Array.zeroCreate<byte>(random.Next 600)
+            random.NextBytes noise
 
-            match draw.Next 8 with
+            match random.Next 8 with
             | 0 -> ()
             | 1 -> do! stream.WriteAsync(ReadOnlyMemory(Array.append "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"B noise))
             | 2 -> do! stream.WriteAsync(ReadOnlyMemory(Array.append "GET /readyz HTTP/1.1\r\n"B noise))
@@ -255,7 +255,7 @@ let private nonsense (draw: Random) (port: int) =
             | _ -> do! stream.WriteAsync(ReadOnlyMemory noise)
 
             // Half of them end with a reset.
-            if draw.Next 2 = 0 then client.LingerState <- LingerOption(true, 0)
+            if random.Next 2 = 0 then client.LingerState <- LingerOption(true, 0)
         with
         | :? IOException
         | :? SocketException
@@ -273,7 +273,7 @@ let private residentBytes (node: NodeProcess) =
             None)
 
 /// More than a node's memory varies by itself, and less than 1 KB for each connection of the long set.
-let private mostGrowth = 64L <<< 20
+let private maxGrowthBytes = 64L <<< 20
 
 let private fuzzed =
     [ for hasTls in [ false; true ] do
@@ -281,14 +281,14 @@ let private fuzzed =
 
           Case.ofTask $"a node {kind} gets over connections with nonsense at each of its ports" (fun () ->
               task {
-                  use scratch = new Scratch()
-                  let issued = IssuedCertificates(scratch.Sub "certificates")
-                  issued.Found "ca"
+                  use scratch = new TempDirectory()
+                  let issued = IssuedCertificates(scratch.PathOf "certificates")
+                  issued.CreateAuthority "ca"
                   issued.Issue("ca", "node", [ "127.0.0.1" ])
                   issued.Issue("ca", "client", [])
-                  let own = if hasTls then Some(issued.Store(Some "client", "ca")) else None
+                  let clientStore = if hasTls then Some(issued.Store(Some "client", "ca")) else None
                   let options = if hasTls then tls (issued.Files(Some "node", "ca")) else []
-                  use site = new Site(options, ?certificates = own)
+                  use site = new Site(options, ?certificates = clientStore)
                   do! site.StartAll()
                   let node = site.Node 0
                   let ports = [ site.Port 0; site.Nodes[0].Ports.Replication; site.Nodes[0].Ports.Raft; site.Rest 0 ]
@@ -297,14 +297,14 @@ let private fuzzed =
                   let send parts =
                       task {
                           for port in ports do
-                              let draws = Array.init 20 (fun index -> Random(Seed.current + port + index))
+                              let randoms = Array.init 20 (fun index -> Random(Seed.current + port + index))
 
                               let! _ =
-                                  draws
-                                  |> Array.map (fun draw ->
+                                  randoms
+                                  |> Array.map (fun random ->
                                       task {
-                                          for _ in 1 .. count / parts / draws.Length do
-                                              do! nonsense draw port
+                                          for _ in 1 .. count / parts / randoms.Length do
+                                              do! sendGarbage random port
                                       })
                                   |> Task.WhenAll
 
@@ -316,14 +316,14 @@ let private fuzzed =
                   do! send 2
                   let after = residentBytes node
 
-                  Report.fact
+                  Report.record
                       $"{count} connections with nonsense at each port {kind}: {before >>> 20} MiB after half of them, {after >>> 20} MiB at the end"
 
                   Expect.isFalse node.HasExited "the node runs"
-                  Expect.equal node.Mistakes [] "what it asks to be told of"
-                  Expect.isLessThan (after - before) mostGrowth $"bytes that it grew by (seed {Seed.current})"
+                  Expect.equal node.InternalErrors [] "what it asks to be told of"
+                  Expect.isLessThan (after - before) maxGrowthBytes $"bytes that it grew by (seed {Seed.current})"
                   let! _ = site.Clients[0].Put("key", "value")
-                  let! _ = site.Agree()
+                  let! _ = site.WaitForAgreement()
                   ()
               }) ]
 

@@ -10,10 +10,10 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 let private size = { Workers = 16; KeysPerWorker = 8; MaxValueBytes = 3000 }
-let private patience = TimeSpan.FromSeconds 120.0
+let private timeout = TimeSpan.FromSeconds 120.0
 
 /// The files of a stopped node that hold what clients wrote.
-type private Kind =
+type private FileKind =
     /// The write-ahead log of the Raft log: read whole at every open.
     | LogTail
     /// The table files of the Raft log. They may still have compacted entries, which are not read again.
@@ -72,25 +72,25 @@ let private entryBytes (path: string) =
     size ||| (int64 bytes[at] <<< shift)
 
 /// Where to flip a byte: anywhere in a log; in a table file only in its entries, not in filters, indexes and properties.
-let private place (draw: Random) kind (path: string) =
+let private pickOffset (random: Random) kind (path: string) =
     match kind with
-    | LogTail -> draw.NextInt64(FileInfo(path).Length)
+    | LogTail -> random.NextInt64(FileInfo(path).Length)
     | LogTable
     | DataTable
-    | OtherTable -> draw.NextInt64(entryBytes path)
+    | OtherTable -> random.NextInt64(entryBytes path)
 
 type private Finding =
-    | RefusedToStart of said: string
-    | ReadFailed of said: string
+    | RefusedToStart of message: string
+    | ReadFailed of message: string
     | ReadAll of TableState
 
 /// A node with a damaged table serves the others, and reports the damage.
-let private gaveUpATable (readiness: string) = readiness.Contains("cannot be opened", StringComparison.Ordinal)
+let private hasUnopenableTable (readiness: string) = readiness.Contains("cannot be opened", StringComparison.Ordinal)
 
-let private findOut start (client: Client) =
+let private startAndRead start (client: Client) =
     task {
         use node = NodeProcess.Start start
-        let! settled = node.Settled gaveUpATable
+        let! settled = node.WaitForStartup hasUnopenableTable
 
         if settled = Ended then
             return RefusedToStart node.Output
@@ -111,7 +111,7 @@ let private prepare data ports =
         let mutable state = TableState.empty
 
         for session in 1..3 do
-            use! node = Rounds.ready start
+            use! node = Rounds.startReady start
             use client = Rounds.client ports
             let! before = Rounds.verify $"session {session}" node client workload state []
             let running = workload.Start(client, before.State, 2000)
@@ -132,33 +132,36 @@ type private Verdict =
     /// All data is right, and what was damaged is not needed for it.
     | Unread
 
-let private judge kind (victim: string) expected finding =
-    let named (said: string) verdict =
-        if said.Contains(nameOf victim, StringComparison.Ordinal) then Ok verdict else Error $"the file is not named: {said}"
+let private verdictOf kind (victim: string) expected finding =
+    let requireFileName (message: string) verdict =
+        if message.Contains(nameOf victim, StringComparison.Ordinal) then
+            Ok verdict
+        else
+            Error $"the file is not named: {message}"
 
     match finding with
-    | RefusedToStart said -> named said NoticedAtOpen
-    | ReadFailed said -> named said NoticedByRead
+    | RefusedToStart message -> requireFileName message NoticedAtOpen
+    | ReadFailed message -> requireFileName message NoticedByRead
     | ReadAll state when state <> expected -> Error "wrong data was served"
     | ReadAll _ when kind = OtherTable || kind = LogTable -> Ok Unread
     | ReadAll _ -> Error "nobody noticed"
 
 /// One flipped byte in a copy of a stopped node's directory, and what the node makes of it.
-let private flipOne (scratch: Scratch) (ports: Ports) expected pristine kind (victim: string) offset =
+let private flipOne (scratch: TempDirectory) (ports: Ports) expected pristine kind (victim: string) offset =
     task {
-        let copy = scratch.Sub "copy"
-        Machine.must "cp" [ "-a"; pristine; copy ] |> ignore
+        let copy = scratch.PathOf "copy"
+        Machine.runOrFail "cp" [ "-a"; pristine; copy ] |> ignore
         // Or the node would notice the copy, and make a history break.
         File.Delete(Path.Combine(copy, "place"))
         let name = Path.GetRelativePath(pristine, victim)
         flip (Path.Combine(copy, name)) offset
         use client = Rounds.client ports
-        let! finding = findOut (Launch.leader copy ports []) client
+        let! finding = startAndRead (Launch.leader copy ports []) client
         Directory.Delete(copy, true)
 
         return
-            judge kind victim expected finding
-            |> Result.mapError (fun complaint -> $"{name}, byte {offset} of the %A{kind}: {complaint}")
+            verdictOf kind victim expected finding
+            |> Result.mapError (fun error -> $"{name}, byte {offset} of the %A{kind}: {error}")
     }
 
 let private neverServed =
@@ -166,10 +169,10 @@ let private neverServed =
         "a flipped byte in a log or table file is refused at open or at the first read, with the file's name; wrong data is never served"
         (fun () ->
             task {
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 use ports = Ports.Take()
-                let draw = Random Seed.current
-                let pristine = scratch.Sub "pristine"
+                let random = Random Seed.current
+                let pristine = scratch.PathOf "pristine"
                 let! expected = prepare pristine ports
                 let victims = files pristine
                 let verdicts = List<Result<Verdict, string>>()
@@ -179,23 +182,23 @@ let private neverServed =
                     Expect.isNonEmpty candidates $"files of the kind %A{kind} among %A{victims}"
 
                     for _ in 1 .. Scale.pick 1 25 do
-                        let victim = candidates[draw.Next candidates.Length]
-                        let! verdict = flipOne scratch ports expected pristine kind victim (place draw kind victim)
+                        let victim = candidates[random.Next candidates.Length]
+                        let! verdict = flipOne scratch ports expected pristine kind victim (pickOffset random kind victim)
                         verdicts.Add verdict
 
-                let complaints =
+                let errors =
                     verdicts
                     |> Seq.choose (fun verdict ->
                         match verdict with
-                        | Error complaint -> Some complaint
+                        | Error error -> Some error
                         | Ok _ -> None)
 
-                if not (Seq.isEmpty complaints) then
-                    failtest (String.Join(Environment.NewLine, Seq.append [ $"seed {Seed.current}" ] complaints))
+                if not (Seq.isEmpty errors) then
+                    failtest (String.Join(Environment.NewLine, Seq.append [ $"seed {Seed.current}" ] errors))
 
                 let count verdict = verdicts |> Seq.filter ((=) (Ok verdict)) |> Seq.length
 
-                Report.fact
+                Report.record
                     $"flipped bytes: {verdicts.Count}, of which {count NoticedAtOpen} refused at open and {count NoticedByRead} at the first read, by the file's name; {count Unread} in cut log entries and changelogs, with all data right; wrong data 0 times"
             })
 

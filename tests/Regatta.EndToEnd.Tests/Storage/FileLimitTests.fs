@@ -11,14 +11,14 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private limitedTo (limit: int) = [ "prlimit"; $"--nofile={limit}:{limit}" ]
-let private within limit (start: NodeStart) = { start with Prefix = limitedTo limit }
+let private fileLimitPrefix (limit: int) = [ "prlimit"; $"--nofile={limit}:{limit}" ]
+let private withFileLimit limit (start: NodeStartInfo) = { start with Prefix = fileLimitPrefix limit }
 let private openFiles (node: NodeProcess) = Directory.GetFileSystemEntries($"/proc/{node.Id}/fd").Length
 
 /// A node that has as many tables as it can open is not ready, and serves them.
-let private servesSome (node: NodeProcess) =
+let private waitUntilServing (node: NodeProcess) =
     task {
-        match! node.Settled(fun text -> text.Contains("is not open on node 1", StringComparison.Ordinal)) with
+        match! node.WaitForStartup(fun text -> text.Contains("is not open on node 1", StringComparison.Ordinal)) with
         | NotReady text -> Expect.stringContains text "ulimit -n" "what to do"
         | Ready
         | Ended -> node.Fail "the node was to serve some of its tables and to say so"
@@ -53,16 +53,16 @@ let private atItsLimit =
     Case.ofTask "a node refuses a table above its limit, never runs out of open files, and always starts" (fun () ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
             use client = Rounds.client ports
             let limit = 700
-            let start = Launch.leader (scratch.Sub "data") ports []
+            let start = Launch.leader (scratch.PathOf "data") ports []
             let mutable names = []
 
             // Each stop flushes every table into further files.
             for pass in 1..3 do
-                use! node = Rounds.ready (within limit start)
+                use! node = Rounds.startReady (withFileLimit limit start)
 
                 if pass = 1 then
                     let! created = fill client
@@ -77,50 +77,50 @@ let private atItsLimit =
 
             do!
                 task {
-                    use node = NodeProcess.Start(within 550 start)
-                    do! servesSome node
+                    use node = NodeProcess.Start(withFileLimit 550 start)
+                    do! waitUntilServing node
                     let! _ = client.Put("key", "within a lower limit")
                     ()
                 }
 
-            use! _ = Rounds.ready start
+            use! _ = Rounds.startReady start
 
             for name in names do
                 use table = new Client(ports.Clients, name, TimeSpan.FromSeconds 30.0)
-                let! _, found = table.Get("key", true)
-                Expect.equal (found |> Option.map _.Value) (Some "value-3") $"{name} without a limit"
+                let! _, stored = table.Get("key", true)
+                Expect.equal (stored |> Option.map _.Value) (Some "value-3") $"{name} without a limit"
         })
 
 let private manyTables =
     Case.ofLongTask "with limits.max-tables a node has 2,000 tables within 20,000 open files, and their leases end" (fun () ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
             use client = Rounds.client ports
-            let start = within 20_000 (Launch.leader (scratch.Sub "data") ports [ "--limits.max-tables"; "2000" ])
-            use! first = Rounds.ready start
+            let start = withFileLimit 20_000 (Launch.leader (scratch.PathOf "data") ports [ "--limits.max-tables"; "2000" ])
+            use! first = Rounds.startReady start
             let! names = fill client
             Expect.equal names.Length 1999 "tables beside the first one"
             do! writeAll ports names "value"
             let! _ = first.Terminate(TimeSpan.FromMinutes 3.0)
-            use! node = Rounds.ready start
+            use! node = Rounds.startReady start
             use all = new Regatta.Client.RegattaClient(Regatta.Client.ClientOptions.Of $"127.0.0.1:{ports.Clients}")
-            use patience = new Threading.CancellationTokenSource(TimeSpan.FromMinutes 5.0)
+            use timeout = new Threading.CancellationTokenSource(TimeSpan.FromMinutes 5.0)
 
             for name in names do
-                let! found = all.Table(name).GetAsync("key", patience.Token)
-                Expect.equal (nonNull found).Text "value" name
-                do! all.Leases.GrantAsync(name, 2L, patience.Token) :> Task
+                let! stored = all.Table(name).GetAsync("key", timeout.Token)
+                Expect.equal (nonNull stored).Text "value" name
+                do! all.Leases.GrantAsync(name, 2L, timeout.Token) :> Task
 
             for name in names do
-                let mutable left = 1
+                let mutable remaining = 1
 
-                while left > 0 do
-                    let! leases = all.Leases.ListAsync(name, patience.Token)
-                    left <- leases.Count
+                while remaining > 0 do
+                    let! leases = all.Leases.ListAsync(name, timeout.Token)
+                    remaining <- leases.Count
 
-            Report.fact $"a node with 2,000 tables has {openFiles node} open files"
+            Report.record $"a node with 2,000 tables has {openFiles node} open files"
             Expect.isLessThan (openFiles node) 19_000 "open files, with room for connections"
         })
 
@@ -137,13 +137,13 @@ let private follower =
 
             let! revision = client.Put("key", "value")
             let node = fleet.FollowerSite([ leader ], 1, withoutEtcd).Head
-            node.Prefix <- limitedTo 500
+            node.Prefix <- fileLimitPrefix 500
             node.Launch()
-            do! servesSome node.Process
+            do! waitUntilServing node.Process
             use reader = Rounds.client node.Ports
-            do! reader.Await revision
-            let! _, found = reader.Get("key", false)
-            Expect.equal (found |> Option.map _.Value) (Some "value") "the first table follows"
+            do! reader.WaitForRevision revision
+            let! _, stored = reader.Get("key", false)
+            Expect.equal (stored |> Option.map _.Value) (Some "value") "the first table follows"
             Expect.isFalse node.Process.HasExited "the node runs"
         })
 

@@ -6,16 +6,16 @@ open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private small = { Workers = 24; KeysPerWorker = 8; MaxValueBytes = 400 }
-let private large = { Workers = 8; KeysPerWorker = 6; MaxValueBytes = 60_000 }
+let private smallWorkload = { Workers = 24; KeysPerWorker = 8; MaxValueBytes = 400 }
+let private largeWorkload = { Workers = 8; KeysPerWorker = 6; MaxValueBytes = 60_000 }
 
-let private survives name size losses =
+let private powerLossTest name size losses =
     Case.ofTask name (fun () ->
         task {
-            Ext4Disk.Needs "power loss"
+            Ext4Disk.Require "power loss"
             use disk = new Ext4Disk(2048)
             use ports = Ports.Take()
-            let draw = Random Seed.current
+            let random = Random Seed.current
             let workload = Workload(Seed.current, size)
             let start = Launch.leader (Path.Combine(disk.Path, "data")) ports []
             let totals = Totals()
@@ -23,40 +23,40 @@ let private survives name size losses =
             let mutable operations = []
 
             for loss in 1 .. losses + 1 do
-                use! node = Rounds.ready start
+                use! node = Rounds.startReady start
                 use client = Rounds.client ports
                 let! round = Rounds.verify $"after power loss {loss - 1}" node client workload state operations
                 totals.Add round
                 state <- round.State
 
                 if loss <= losses then
-                    let running = workload.Start(client, state, draw.Next(1, 1500))
+                    let running = workload.Start(client, state, random.Next(1, 1500))
                     do! running.Loaded
                     disk.CutPower()
                     // The workers end when the node does, or when its calls fail.
                     let! calls = running.Finished
                     operations <- calls
-                    let! code = node.Exit(TimeSpan.FromSeconds 120.0)
+                    let! code = node.WaitForExit(TimeSpan.FromSeconds 120.0)
                     Expect.notEqual code 0 "the exit code of a node whose disk is gone"
                     disk.Restore()
 
-            Report.fact $"power loss: {losses} under load (each time the node stopped by itself), {totals.Text}"
+            Report.record $"power loss: {losses} under load (each time the node stopped by itself), {totals.Summary}"
         })
 
 /// Tests the test itself: a missing sync before an acknowledgement would be detected above.
 let private showsAMissingSync =
     Case.ofTask "with fake syncs acknowledged writes are lost, and the check detects it" (fun () ->
         task {
-            Ext4Disk.Needs "power loss"
-            FaultySyncs.Needs "syncs that only pretend"
+            Ext4Disk.Require "power loss"
+            FaultySyncs.Require "syncs that only pretend"
             use disk = new Ext4Disk(2048)
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            let workload = Workload(Seed.current, small)
+            let workload = Workload(Seed.current, smallWorkload)
             let start = Launch.leader (Path.Combine(disk.Path, "data")) ports []
-            use! node = Rounds.ready start
+            use! node = Rounds.startReady start
             use client = Rounds.client ports
-            use syncs = FaultySyncs.Attach(OnlyPretends, node.Id, scratch.Sub "strace")
+            use syncs = FaultySyncs.Attach(FakesSuccess, node.Id, scratch.PathOf "strace")
             do! syncs.Attached
             let running = workload.Start(client, TableState.empty, 500)
             do! running.Loaded
@@ -64,38 +64,38 @@ let private showsAMissingSync =
             do! node.Kill()
             let! operations = running.Finished
             disk.Restore()
-            use again = NodeProcess.Start start
+            use restarted = NodeProcess.Start start
 
             let! verdict =
                 task {
                     try
-                        do! again.Ready()
-                        let! found = client.Dump()
-                        return History.check TableState.empty operations found
+                        do! restarted.WaitForReady()
+                        let! actual = client.Dump()
+                        return History.check TableState.empty operations actual
                     with :? AssertException ->
                         // It does not even start: half of its files are missing.
                         return Error []
                 }
 
             Expect.isError verdict "the check of a history with lost writes"
-            Report.fact "power loss, the control: with syncs that only pretend the loss of acknowledged writes is seen"
+            Report.record "power loss, the control: with syncs that only pretend the loss of acknowledged writes is seen"
         })
 
 let private afterCopy =
     Case.ofTask "soon after a start from a copied data directory loses nothing" (fun () ->
         task {
-            Ext4Disk.Needs "power loss"
+            Ext4Disk.Require "power loss"
             use disk = new Ext4Disk(2048)
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            let original, copy = scratch.Sub "data", Path.Combine(disk.Path, "data")
-            use! first = Rounds.ready (Launch.leader original ports [])
+            let original, copy = scratch.PathOf "data", Path.Combine(disk.Path, "data")
+            use! first = Rounds.startReady (Launch.leader original ports [])
             use writer = Rounds.client ports
             let! _ = writer.Put("before", "1")
             let! _ = first.Terminate(TimeSpan.FromSeconds 120.0)
-            Machine.must "cp" [ "-a"; original; copy ] |> ignore
+            Machine.runOrFail "cp" [ "-a"; original; copy ] |> ignore
 
-            use! second = Rounds.ready (Launch.leader copy ports [])
+            use! second = Rounds.startReady (Launch.leader copy ports [])
             use client = Rounds.client ports
             let! _ = client.Put("after", "1")
             let! acknowledged = client.Dump()
@@ -103,16 +103,16 @@ let private afterCopy =
             do! second.Kill()
             disk.Restore()
 
-            use! _third = Rounds.ready (Launch.leader copy ports [])
+            use! _third = Rounds.startReady (Launch.leader copy ports [])
             use reader = Rounds.client ports
-            let! found = reader.Dump()
-            Expect.equal found acknowledged "the table"
+            let! actual = reader.Dump()
+            Expect.equal actual acknowledged "the table"
         })
 
 let tests =
     testList
         "power loss"
-        [ survives "under small writes: every acknowledged write exists, and data and revision match" small (Scale.pick 1 25)
-          survives "under large writes: every acknowledged write exists, and data and revision match" large (Scale.pick 1 10)
+        [ powerLossTest "under small writes: every acknowledged write exists, and data and revision match" smallWorkload (Scale.pick 1 25)
+          powerLossTest "under large writes: every acknowledged write exists, and data and revision match" largeWorkload (Scale.pick 1 10)
           afterCopy
           showsAMissingSync ]

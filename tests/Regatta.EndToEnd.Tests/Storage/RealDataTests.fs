@@ -15,17 +15,17 @@ open Regatta.Testing.Nodes
 let private script = Path.Combine(Build.repository, "docs", "examples", "debian-packages")
 
 /// The quick set takes every twentieth record.
-let private every = Scale.pick 20 1
+let private sampleStep = Scale.pick 20 1
 
 /// Fewer records than this are those of the installed packages only.
-let private fewest = 40_000 / every
+let private minRecords = 40_000 / sampleStep
 
 let private packages = "packages"
-let private patience = TimeSpan.FromMinutes 5.0
+let private timeout = TimeSpan.FromMinutes 5.0
 
 let private regattaAt (clients: int) arguments =
     let line = arguments @ [ "--endpoints"; $"127.0.0.1:{clients}"; "--timeout"; "60s" ]
-    let result = Machine.run patience Build.regatta line
+    let result = Machine.run timeout Build.regatta line
 
     if result.ExitCode <> 0 then
         let command = String.concat " " arguments
@@ -43,19 +43,19 @@ let private keyAndValue (line: string) =
 /// The archive's records as apt prints them, and as JSON lines in the order of their keys.
 type private Archive = { Raw: string; Lines: string; Keys: string array }
 
-let private extract (scratch: Scratch) =
+let private extract (scratch: TempDirectory) =
     Machine.needsCommand "real data" "apt-cache"
-    let raw = scratch.Sub "available"
-    let records = (Machine.must "apt-cache" [ "dumpavail" ]).Split("\n\n", StringSplitOptions.RemoveEmptyEntries)
-    let some = records |> Seq.indexed |> Seq.filter (fun (number, _) -> number % every = 0) |> Seq.map snd
-    File.WriteAllText(raw, some |> Seq.map (fun record -> record + "\n\n") |> String.concat "")
-    let lines = (Machine.must script [ raw ]).Split('\n', StringSplitOptions.RemoveEmptyEntries)
+    let raw = scratch.PathOf "available"
+    let records = (Machine.runOrFail "apt-cache" [ "dumpavail" ]).Split("\n\n", StringSplitOptions.RemoveEmptyEntries)
+    let sample = records |> Seq.indexed |> Seq.filter (fun (number, _) -> number % sampleStep = 0) |> Seq.map snd
+    File.WriteAllText(raw, sample |> Seq.map (fun record -> record + "\n\n") |> String.concat "")
+    let lines = (Machine.runOrFail script [ raw ]).Split('\n', StringSplitOptions.RemoveEmptyEntries)
 
-    if lines.Length < fewest then
+    if lines.Length < minRecords then
         skiptest $"left out: real data; apt-cache knows only {lines.Length} packages here (apt-get update brings the lists)"
 
     let keys = lines |> Array.map (keyAndValue >> fst)
-    let sorted = scratch.Sub "packages.jsonl"
+    let sorted = scratch.PathOf "packages.jsonl"
     let inOrder = Array.zip keys lines |> Array.sortWith (fun (a, _) (b, _) -> String.CompareOrdinal(a, b)) |> Array.map snd
     File.WriteAllText(sorted, String.Join('\n', inOrder) + "\n")
     { Raw = raw; Lines = sorted; Keys = keys }
@@ -63,12 +63,12 @@ let private extract (scratch: Scratch) =
 /// For all tests, which only read it; it takes seconds to make. Removed with the process.
 let private archive =
     lazy
-        (let scratch = new Scratch()
+        (let scratch = new TempDirectory()
          AppDomain.CurrentDomain.ProcessExit.Add(fun _ -> (scratch :> IDisposable).Dispose())
          extract scratch)
 
 /// What a dump holds, put together again in the archive's order, is what apt printed: no record was lost or changed on any part of the way.
-let private reassembles archive (dump: string) =
+let private expectDumpMatches archive (dump: string) =
     let values = File.ReadLines dump |> Seq.map keyAndValue |> dict
     let text = archive.Keys |> Seq.map (fun key -> values[key] + "\n") |> String.concat ""
     Expect.isTrue (text = File.ReadAllText archive.Raw) "the dumped values in their first order are the text that apt-cache printed"
@@ -77,7 +77,7 @@ let private reassembles archive (dump: string) =
 let private bounds = "lib!", "lib~"
 
 /// Moves both bounds on, together, until it is stopped; how often.
-let private moveOn (client: Client) (stop: CancellationToken) =
+let private advanceBounds (client: Client) (stop: CancellationToken) =
     task {
         let first, last = bounds
         let mutable count = 0
@@ -91,11 +91,11 @@ let private moveOn (client: Client) (stop: CancellationToken) =
     }
 
 /// `kv get --prefix lib` while both ends of that range are written to: the many pages must show one state.
-let private oneView (ports: Ports) (client: Client) expected =
+let private expectConsistentView (ports: Ports) (client: Client) expected =
     task {
         use stop = new CancellationTokenSource()
         let! _ = client.PutAll [ fst bounds, "0"; snd bounds, "0" ]
-        let writing = Task.Run<int>(fun () -> moveOn client stop.Token)
+        let writing = Task.Run<int>(fun () -> advanceBounds client stop.Token)
 
         let lines =
             (regatta ports [ "kv"; "get"; "-t"; packages; "--prefix"; "lib"; "-o"; "jsonl" ])
@@ -119,50 +119,50 @@ let private oneView (ports: Ports) (client: Client) expected =
         return moves
     }
 
-let private sameBytes (expected: string) (found: string) what =
+let private expectSameBytes (expected: string) (actual: string) description =
     Expect.isTrue
-        (File.ReadAllBytes(expected).AsSpan().SequenceEqual(File.ReadAllBytes found))
-        $"{what}: {found} has the bytes of {expected}"
+        (File.ReadAllBytes(expected).AsSpan().SequenceEqual(File.ReadAllBytes actual))
+        $"{description}: {actual} has the bytes of {expected}"
 
 let private roundTrip =
     Case.ofTask
         "the Debian archive's package records are loaded, dumped byte for byte, read as one view during writes, and exist after kill -9"
         (fun () ->
             task {
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 use ports = Ports.Take()
                 let archive = archive.Value
-                let start = Launch.dev (scratch.Sub "data") ports
+                let start = Launch.dev (scratch.PathOf "data") ports
 
-                use! node = Rounds.ready start
+                use! node = Rounds.startReady start
                 regatta ports [ "table"; "create"; packages ] |> ignore
                 regatta ports [ "import"; archive.Lines; "-t"; packages ] |> ignore
-                let dumped = scratch.Sub "dumped.jsonl"
+                let dumped = scratch.PathOf "dumped.jsonl"
                 regatta ports [ "export"; dumped; "-t"; packages ] |> ignore
-                sameBytes archive.Lines dumped "dump after load"
-                reassembles archive dumped
+                expectSameBytes archive.Lines dumped "dump after load"
+                expectDumpMatches archive dumped
 
                 use client = new Client(ports.Clients, packages)
                 let libraries = archive.Keys |> Seq.filter _.StartsWith("lib", StringComparison.Ordinal) |> Seq.length
-                let! moves = oneView ports client libraries
+                let! moves = expectConsistentView ports client libraries
 
                 do! node.Kill()
-                use! again = Rounds.ready start
-                let restored = scratch.Sub "restored.jsonl"
+                use! restarted = Rounds.startReady start
+                let restored = scratch.PathOf "restored.jsonl"
                 regatta ports [ "export"; restored; "-t"; packages ] |> ignore
-                sameBytes archive.Lines restored "dump after kill -9"
-                let! code = again.Terminate(TimeSpan.FromSeconds 120.0)
+                expectSameBytes archive.Lines restored "dump after kill -9"
+                let! code = restarted.Terminate(TimeSpan.FromSeconds 120.0)
                 Expect.equal code 0 "the exit code of a clean stop"
                 let bytes = FileInfo(archive.Lines).Length
 
-                Report.fact
+                Report.record
                     $"real data: {archive.Keys.Length} package records, {bytes} bytes as JSON lines, dumped byte for byte, also after kill -9; kv get --prefix lib: {libraries} keys of one view during {moves} transactions"
             })
 
 let private wiped =
     Case.ofTask "the Debian archive's package records are restored byte for byte on one of three nodes that lost its disk" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let archive = archive.Value
             use site = new Site([])
             do! site.StartAll()
@@ -171,24 +171,24 @@ let private wiped =
             run 0 [ "import"; archive.Lines; "-t"; packages ] |> ignore
             do! site.Kill [ 1 ]
             Directory.Delete(site.Data 1, true)
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             site.Start 1
-            do! site.Ready()
-            let back = since.Elapsed
+            do! site.WaitUntilReady()
+            let restartTime = stopwatch.Elapsed
             // Exit code 1 when the nodes differ.
             let hashes = run 0 [ "table"; "hash"; packages ]
-            let dumped = scratch.Sub "dumped.jsonl"
+            let dumped = scratch.PathOf "dumped.jsonl"
             run 1 [ "export"; dumped; "-t"; packages ] |> ignore
-            sameBytes archive.Lines dumped "dump of the node that had lost its disk"
+            expectSameBytes archive.Lines dumped "dump of the node that had lost its disk"
 
-            Report.fact
-                $"real data, three nodes: {archive.Keys.Length} package records back on a node that had lost its disk {back.TotalSeconds:f1} s after its start, dumped byte for byte; table hash:{Environment.NewLine}{hashes}"
+            Report.record
+                $"real data, three nodes: {archive.Keys.Length} package records back on a node that had lost its disk {restartTime.TotalSeconds:f1} s after its start, dumped byte for byte; table hash:{Environment.NewLine}{hashes}"
         })
 
 /// Two sites of three nodes; the second one starts when the first one has everything.
-let private following what (options: string list) =
+let private followerTest description (options: string list) =
     task {
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let archive = archive.Value
         use sites = new TwoSites(options)
         do! sites.Leader.StartAll()
@@ -199,35 +199,35 @@ let private following what (options: string list) =
         let! revision, _ = leader.Get("nobody's", true)
         let! status = leader.Status()
         let oldest = status.Tables[packages].OldestRevision
-        let since = Stopwatch.StartNew()
+        let stopwatch = Stopwatch.StartNew()
         do! sites.Follower.StartAll()
 
         for index in Site.All do
             use client = new Client(sites.Follower.Port index, packages)
-            do! client.Await revision
+            do! client.WaitForRevision revision
 
-        let there = since.Elapsed
+        let catchUpTime = stopwatch.Elapsed
         // Exit code 1 when the nodes of a site differ.
         let hashes = [ for site in [ sites.Leader; sites.Follower ] -> at site 0 [ "table"; "hash"; packages ] ]
-        let dumped = scratch.Sub "dumped.jsonl"
+        let dumped = scratch.PathOf "dumped.jsonl"
         at sites.Follower 1 [ "export"; dumped; "-t"; packages ] |> ignore
-        sameBytes archive.Lines dumped "dump of a follower"
+        expectSameBytes archive.Lines dumped "dump of a follower"
         use follower = new Client(sites.Follower.Port 2, packages)
-        let! theirs = leader.Hashes()
-        let! ours = follower.Hashes()
+        let! leaderHashes = leader.Hashes()
+        let! followerHashes = follower.Hashes()
 
         let hashed =
-            [ for node in Seq.append theirs.Nodes ours.Nodes ->
+            [ for node in Seq.append leaderHashes.Nodes followerHashes.Nodes ->
                   node.Revision, Convert.ToHexString node.Hash.Span, Convert.ToHexString node.ChainHash.Span ]
 
         Expect.hasLength hashed 6 "nodes"
         Expect.allEqual hashed (List.head hashed) "revision, content and history of all nodes of both sites"
         let lines = String.concat Environment.NewLine hashes
 
-        Report.fact
-            $"real data, two sites, %s{what}: {archive.Keys.Length} package records on a follower site of three {there.TotalSeconds:f1} s after its start; table hash of both:{Environment.NewLine}{lines}"
+        Report.record
+            $"real data, two sites, %s{description}: {archive.Keys.Length} package records on a follower site of three {catchUpTime.TotalSeconds:f1} s after its start; table hash of both:{Environment.NewLine}{lines}"
 
-        return oldest, sites.States
+        return oldest, sites.InstalledSnapshots
     }
 
 let private byLog =
@@ -235,7 +235,7 @@ let private byLog =
         "the Debian archive's package records reach a follower site started later, by the log: equal hashes on all nodes of both sites"
         (fun () ->
             task {
-                let! oldest, states = following "by the log" []
+                let! oldest, states = followerTest "by the log" []
                 Expect.equal (oldest, states) (1UL, 0) "the leader site's oldest revision, and whole states"
             })
 
@@ -244,7 +244,7 @@ let private byState =
         "the Debian archive's package records reach a follower site started later, by snapshots: equal hashes on all nodes of both sites"
         (fun () ->
             task {
-                let! oldest, states = following "by a whole state" [ "--changelog.max-count"; "1000" ]
+                let! oldest, states = followerTest "by a whole state" [ "--changelog.max-count"; "1000" ]
                 Expect.isGreaterThan oldest 1UL "the leader site's oldest revision"
                 Expect.equal states 3 "whole states, one on each node"
             })

@@ -8,29 +8,29 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 let private size = { Workers = 24; KeysPerWorker = 8; MaxValueBytes = 1000 }
-let private patience = TimeSpan.FromSeconds 120.0
+let private timeout = TimeSpan.FromSeconds 120.0
 
 /// Two readings of the two clocks at one moment: calls are timed by the one, strace by the other.
-type private Clocks = { Wall: DateTimeOffset; Ticks: int64 }
+type private ClockReadings = { Wall: DateTimeOffset; Ticks: int64 }
 
 let private readClocks () = { Wall = TimeProvider.System.GetUtcNow(); Ticks = Stopwatch.GetTimestamp() }
-let private wall clocks ticks = clocks.Wall + Stopwatch.GetElapsedTime(clocks.Ticks, ticks)
+let private toWallTime clocks ticks = clocks.Wall + Stopwatch.GetElapsedTime(clocks.Ticks, ticks)
 
-let private saysWhy (node: NodeProcess) code =
+let private expectExitReason (node: NodeProcess) code =
     if code = 0 then node.Fail "the node ended with exit code 0 although its disk failed"
 
     if not (node.Output.Contains("Input/output error", StringComparison.OrdinalIgnoreCase)) then
         node.Fail "the node did not say that its disk failed"
 
 /// A call that began when a sync had failed needs a later sync, and all of them fail.
-let private nothingAfter (node: NodeProcess) clocks (failures: DateTimeOffset list) operations =
+let private expectNoAckAfterFailure (node: NodeProcess) clocks (failures: DateTimeOffset list) operations =
     match failures with
     | [] -> node.Fail "no sync failed, so the test shows nothing"
     | first :: _ ->
         let late =
             operations
             |> List.concat
-            |> List.filter (fun operation -> operation.Outcome.IsAcknowledged && wall clocks operation.Begun > first)
+            |> List.filter (fun operation -> operation.Outcome.IsAcknowledged && toWallTime clocks operation.StartedAt > first)
 
         if not late.IsEmpty then
             node.Fail $"{late.Length} calls that began after the first failed sync were acknowledged, such as %A{late.Head}"
@@ -40,12 +40,12 @@ let private underLoad =
         "EIO from every sync under load: the node stops with the reason, acknowledges nothing afterwards, and has all acknowledged writes at the next start"
         (fun () ->
             task {
-                FaultySyncs.Needs "failing fsync and fdatasync"
-                Ext4Disk.Needs "losing what a failed sync left behind"
+                FaultySyncs.Require "failing fsync and fdatasync"
+                Ext4Disk.Require "losing what a failed sync left behind"
                 use disk = new Ext4Disk(2048)
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 use ports = Ports.Take()
-                let draw = Random Seed.current
+                let random = Random Seed.current
                 let workload = Workload(Seed.current, size)
                 let start = Launch.leader (Path.Combine(disk.Path, "data")) ports []
                 let totals = Totals()
@@ -55,29 +55,29 @@ let private underLoad =
                 let rounds = Scale.pick 1 20
 
                 for fault in 1 .. rounds + 1 do
-                    use! node = Rounds.ready start
+                    use! node = Rounds.startReady start
                     use client = Rounds.client ports
                     let! round = Rounds.verify $"after fault {fault - 1}" node client workload state operations
                     totals.Add round
                     state <- round.State
 
                     if fault <= rounds then
-                        let running = workload.Start(client, state, draw.Next(50, 1000))
+                        let running = workload.Start(client, state, random.Next(50, 1000))
                         do! running.Loaded
                         let clocks = readClocks ()
-                        use syncs = FaultySyncs.Attach(FailsWithEio, node.Id, scratch.Sub $"strace-{fault}")
-                        let! code = node.Exit patience
-                        saysWhy node code
+                        use syncs = FaultySyncs.Attach(FailsWithEio, node.Id, scratch.PathOf $"strace-{fault}")
+                        let! code = node.WaitForExit timeout
+                        expectExitReason node code
                         do! syncs.Ended
                         let! calls = running.Finished
                         operations <- calls
-                        nothingAfter node clocks syncs.Faults operations
+                        expectNoAckAfterFailure node clocks syncs.Faults operations
                         failures <- failures + syncs.Faults.Length
                         // What those syncs did not bring to the disk is lost: an acknowledgement that relied on one of them would show now.
                         disk.CutPower()
                         disk.Restore()
 
-                Report.fact $"EIO under load: {rounds} faults ({failures} failed syncs), then power loss, {totals.Text}"
+                Report.record $"EIO under load: {rounds} faults ({failures} failed syncs), then power loss, {totals.Summary}"
             })
 
 let private whileStarting =
@@ -85,21 +85,21 @@ let private whileStarting =
         "EIO from the n-th sync on during the start: the node stops with the reason, or completes its start before, and can be started again"
         (fun () ->
             task {
-                FaultySyncs.Needs "failing fsync and fdatasync"
-                use scratch = new Scratch()
+                FaultySyncs.Require "failing fsync and fdatasync"
+                use scratch = new TempDirectory()
                 use ports = Ports.Take()
-                let start = Launch.leader (scratch.Sub "data") ports []
+                let start = Launch.leader (scratch.PathOf "data") ports []
                 let depth = Scale.pick 2 12
 
                 for nth in 1..depth do
-                    let log = scratch.Sub $"strace-{nth}"
+                    let log = scratch.PathOf $"strace-{nth}"
                     use faulty = NodeProcess.Start { start with Prefix = FaultySyncs.Prefix(log, nth) }
                     use client = Rounds.client ports
 
                     let stoppedByItself =
                         task {
-                            let! code = faulty.Exit patience
-                            saysWhy faulty code
+                            let! code = faulty.WaitForExit timeout
+                            expectExitReason faulty code
                         }
 
                     // Should it get ready before a sync fails, writes drive it on to the n-th.
@@ -119,13 +119,13 @@ let private whileStarting =
                     if not (File.ReadAllText(log).Contains("(INJECTED)", StringComparison.Ordinal)) then
                         faulty.Fail "no sync failed, so the test shows nothing"
 
-                    use! node = Rounds.ready start
+                    use! node = Rounds.startReady start
                     use client = Rounds.client ports
                     let! _ = client.Put("after", string nth)
                     let! code = node.Terminate(TimeSpan.FromSeconds 120.0)
                     Expect.equal code 0 "the exit code of a clean stop"
 
-                Report.fact
+                Report.record
                     $"EIO during the start: from each of the first {depth} syncs of a thread on, stopped with a reason and started again"
             })
 
@@ -140,15 +140,15 @@ let private untilStalled (ports: Ports) (value: int) =
                 (fun () -> http.GetStringAsync $"http://127.0.0.1:{ports.Rest}/metrics")
     }
 
-let private reported (name: string) (fault: SyncFault) (writes: int) =
+let private diskFaultTest (name: string) (fault: SyncFault) (writes: int) =
     Case.ofTask name (fun () ->
         task {
-            FaultySyncs.Needs "delaying fsync and fdatasync"
-            use scratch = new Scratch()
+            FaultySyncs.Require "delaying fsync and fdatasync"
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            use! node = Rounds.ready (Launch.leader (scratch.Sub "data") ports [])
+            use! node = Rounds.startReady (Launch.leader (scratch.PathOf "data") ports [])
             use client = Rounds.client ports
-            use syncs = FaultySyncs.Attach(fault, node.Id, scratch.Sub "strace")
+            use syncs = FaultySyncs.Attach(fault, node.Id, scratch.PathOf "strace")
             do! syncs.Attached
 
             for write in 1..writes do
@@ -165,5 +165,5 @@ let tests =
         "a disk that fails"
         [ underLoad
           whileStarting
-          reported "a disk that hangs is reported, although nobody writes" Hangs 0
-          reported "a disk whose syncs take seconds is reported, until it recovers" (TakesLonger 1600) 2 ]
+          diskFaultTest "a disk that hangs is reported, although nobody writes" Hangs 0
+          diskFaultTest "a disk whose syncs take seconds is reported, until it recovers" (DelayedBy 1600) 2 ]

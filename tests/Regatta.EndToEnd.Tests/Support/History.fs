@@ -18,30 +18,30 @@ type Outcome =
     | Unknown of reason: string
 
 /// One call of one worker. Times are ticks of one monotonic clock.
-type Operation = { Change: Change; Begun: int64; Ended: int64; Outcome: Outcome }
+type Operation = { Change: Change; StartedAt: int64; EndedAt: int64; Outcome: Outcome }
 
 /// The reason why the state after a crash does not follow from the calls. One case for each kind of defect.
 type Violation =
-    | Lost of key: string * expected: Stored option * found: Stored option
+    | Lost of key: string * expected: StoredValue option * actual: StoredValue option
     | Torn of pairs: (string * string) list
-    | Uninvited of key: string * found: Stored
+    | Uninvited of key: string * actual: StoredValue
     | RevisionTwice of revision: int64
     | RevisionOutside of revision: int64 * from: int64 * upTo: int64
-    | RevisionsMissing of expected: int64 * found: int64
+    | RevisionsMissing of expected: int64 * actual: int64
     | OutOfOrder of earlier: int64 * later: int64
     | AfterUnknown of worker: int
 
 /// The result of a correct run.
-type Round =
+type RoundResult =
     {
         Acknowledged: int
         Refused: int
         Unknown: int
-        UnknownButHappened: int
+        UnknownButApplied: int
         /// The changes of those, with their revisions where the keys tell them.
-        Happened: (Change * int64 option) list
+        AppliedUnknown: (Change * int64 option) list
         /// Calls of unknown outcome that have not happened so far: they may still be on their way.
-        Open: Operation list
+        Pending: Operation list
         State: TableState
     }
 
@@ -49,7 +49,7 @@ type Round =
 /// Every key must have exactly the value that follows from the acknowledged calls and the unknown ones that took effect. Their revisions
 /// must be those between the two states, each once. So this detects lost, repeated, partial and reordered writes.
 module History =
-    let private apply revision change (keys: Map<string, Stored>) =
+    let private apply revision change (keys: Map<string, StoredValue>) =
         let write keys (key, value) =
             let stored =
                 match Map.tryFind key keys with
@@ -65,21 +65,21 @@ module History =
 
     /// What became of a call with an unknown outcome: its revision where the keys tell it.
     type private Fate =
-        | Happened of revision: int64 option
+        | AppliedUnknown of revision: int64 option
         | NeverHappened
         | HalfHappened
 
-    let private fate (found: Map<string, Stored>) change =
+    let private effectOf (actual: Map<string, StoredValue>) change =
         match change with
-        | Remove key -> if Map.containsKey key found then NeverHappened else Happened None
+        | Remove key -> if Map.containsKey key actual then NeverHappened else AppliedUnknown None
         | Write pairs ->
-            let seen =
-                pairs |> List.choose (fun (key, value) -> Map.tryFind key found |> Option.filter (fun stored -> stored.Value = value))
+            let storedPairs =
+                pairs |> List.choose (fun (key, value) -> Map.tryFind key actual |> Option.filter (fun stored -> stored.Value = value))
 
-            match seen with
+            match storedPairs with
             | [] -> NeverHappened
             | first :: rest when rest.Length + 1 = pairs.Length && rest |> List.forall (fun s -> s.Modified = first.Modified) ->
-                Happened(Some first.Modified)
+                AppliedUnknown(Some first.Modified)
             | _ -> HalfHappened
 
     /// An operation that got its revision before one that had ended when it began, for writes in the order of their revisions.
@@ -89,9 +89,9 @@ module History =
         let mutable begun = (0L, System.Int64.MinValue)
 
         for revision, operation in latest do
-            if operation.Ended < snd begun then violations.Add(OutOfOrder(fst begun, revision))
+            if operation.EndedAt < snd begun then violations.Add(OutOfOrder(fst begun, revision))
 
-            if operation.Begun > snd begun then begun <- revision, operation.Begun
+            if operation.StartedAt > snd begun then begun <- revision, operation.StartedAt
 
         List.ofSeq violations
 
@@ -119,55 +119,55 @@ module History =
 
         if snd (List.fold step (Set.empty, false) operations) then [ AfterUnknown worker ] else []
 
-    let private revisions (before: TableState) (found: TableState) happened revisions =
-        let outside = revisions |> List.filter (fun r -> r <= before.Revision || r > found.Revision)
+    let private revisions (before: TableState) (actual: TableState) applied revisions =
+        let outside = revisions |> List.filter (fun r -> r <= before.Revision || r > actual.Revision)
         let twice = revisions |> List.countBy id |> List.filter (fun (_, count) -> count > 1)
-        let expected = before.Revision + int64 happened
+        let expected = before.Revision + int64 applied
 
         List.concat
-            [ outside |> List.map (fun revision -> RevisionOutside(revision, before.Revision + 1L, found.Revision))
+            [ outside |> List.map (fun revision -> RevisionOutside(revision, before.Revision + 1L, actual.Revision))
               twice |> List.map (fst >> RevisionTwice)
-              (if expected = found.Revision then [] else [ RevisionsMissing(expected, found.Revision) ]) ]
+              (if expected = actual.Revision then [] else [ RevisionsMissing(expected, actual.Revision) ]) ]
 
-    let private differences (expected: Map<string, Stored>) (found: Map<string, Stored>) =
+    let private differences (expected: Map<string, StoredValue>) (actual: Map<string, StoredValue>) =
         let lost =
             expected
             |> Map.toList
             |> List.choose (fun (key, stored) ->
-                match Map.tryFind key found with
+                match Map.tryFind key actual with
                 | Some same when same = stored -> None
                 | other -> Some(Lost(key, Some stored, other)))
 
-        let uninvited =
-            found
+        let unexpected =
+            actual
             |> Map.toList
             |> List.choose (fun (key, stored) -> if Map.containsKey key expected then None else Some(Uninvited(key, stored)))
 
-        lost @ uninvited
+        lost @ unexpected
 
-    /// The result, or all violations. `opened`: the open calls of the previous run, each of which may have taken effect since.
+    /// The result, or all violations. `pending`: the open calls of the previous run, each of which may have taken effect since.
     let checkAfter
-        (opened: Operation list)
+        (pending: Operation list)
         (before: TableState)
         (workers: Operation list list)
-        (found: TableState)
-        : Result<Round, Violation list> =
+        (actual: TableState)
+        : Result<RoundResult, Violation list> =
         let all = List.concat workers
         let acks = acknowledged all
-        let fates = opened @ unknown all |> List.map (fun operation -> operation, fate found.Keys operation.Change)
+        let effects = pending @ unknown all |> List.map (fun operation -> operation, effectOf actual.Keys operation.Change)
 
         let torn =
-            fates
-            |> List.choose (fun (operation, fate) ->
-                match operation.Change, fate with
+            effects
+            |> List.choose (fun (operation, effect) ->
+                match operation.Change, effect with
                 | Write pairs, HalfHappened -> Some(Torn pairs)
                 | _ -> None)
 
-        let happened =
-            fates
-            |> List.choose (fun (operation, fate) ->
-                match fate with
-                | Happened revision -> Some(operation.Change, revision)
+        let applied =
+            effects
+            |> List.choose (fun (operation, effect) ->
+                match effect with
+                | AppliedUnknown revision -> Some(operation.Change, revision)
                 | NeverHappened
                 | HalfHappened -> None)
 
@@ -175,27 +175,27 @@ module History =
         let expected = List.fold (fun keys (revision, operation) -> apply revision operation.Change keys) before.Keys acks
 
         let expected =
-            happened |> List.fold (fun keys (change, revision) -> apply (defaultArg revision found.Revision) change keys) expected
+            applied |> List.fold (fun keys (change, revision) -> apply (defaultArg revision actual.Revision) change keys) expected
 
         let violations =
             List.concat
                 [ List.concat (List.mapi afterUnknown workers)
                   torn
-                  revisions before found (acks.Length + happened.Length) (List.map fst acks @ List.choose snd happened)
+                  revisions before actual (acks.Length + applied.Length) (List.map fst acks @ List.choose snd applied)
                   outOfOrder acks
-                  differences expected found.Keys ]
+                  differences expected actual.Keys ]
 
         if violations.IsEmpty then
             Ok
                 { Acknowledged = acks.Length
                   Refused = all |> List.filter _.Outcome.IsRefused |> List.length
-                  Unknown = fates.Length - opened.Length
-                  UnknownButHappened = happened.Length
-                  Happened = happened
-                  Open = fates |> List.filter (fun (_, fate) -> fate.IsNeverHappened) |> List.map fst
-                  State = found }
+                  Unknown = effects.Length - pending.Length
+                  UnknownButApplied = applied.Length
+                  AppliedUnknown = applied
+                  Pending = effects |> List.filter (fun (_, effect) -> effect.IsNeverHappened) |> List.map fst
+                  State = actual }
         else
             Error violations
 
     /// As `checkAfter`, where nothing was open.
-    let check before workers found = checkAfter [] before workers found
+    let check before workers actual = checkAfter [] before workers actual

@@ -15,14 +15,14 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private patience = TimeSpan.FromMinutes 2.0
-let private client = new HttpClient(new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0), Timeout = patience)
+let private timeout = TimeSpan.FromMinutes 2.0
+let private client = new HttpClient(new SocketsHttpHandler(UseProxy = false, MaxResponseDrainSize = 0), Timeout = timeout)
 
 /// Options of a node on a busy machine.
-let patient = [ "--api.default-deadline"; "1m" ]
+let longDeadlineOptions = [ "--api.default-deadline"; "1m" ]
 
-let await (pending: Task<'a>) = pending.WaitAsync(patience).GetAwaiter().GetResult()
-let until what (holds: unit -> bool) = Expect.isTrue (SpinWait.SpinUntil(holds, patience)) what
+let await (pending: Task<'a>) = pending.WaitAsync(timeout).GetAwaiter().GetResult()
+let until description (condition: unit -> bool) = Expect.isTrue (SpinWait.SpinUntil(condition, timeout)) description
 let (?) (json: JsonElement) (name: string) = json.GetProperty name
 
 [<NoComparison>]
@@ -57,15 +57,16 @@ type Response(message: HttpResponseMessage) =
           Data = JsonElement.Parse fields["data"] }
 
     /// The next event that is not about progress.
-    member this.Change() = Seq.init 12 (fun _ -> this.Next()) |> Seq.find (fun event -> event.Type <> "progress")
+    member this.NextChange() = Seq.init 12 (fun _ -> this.Next()) |> Seq.find (fun event -> event.Type <> "progress")
 
     interface IDisposable with
         member _.Dispose() = message.Dispose()
 
-let is status (response: Response) = if response.Status <> status then failtest $"{response.Status} instead of {status}: {response.Text}"
+let expectStatus status (response: Response) =
+    if response.Status <> status then failtest $"{response.Status} instead of {status}: {response.Text}"
 
-let isProblem status code (response: Response) =
-    is status response
+let expectProblem status code (response: Response) =
+    expectStatus status response
     Expect.equal (response.Header "content-type") "application/problem+json" "the type"
     Expect.equal (response.Json?status.GetInt32(), string response.Json?code) (status, code) response.Text
     Expect.isMatch (string response.Json?reason) "^[A-Z_]+$" "the reason"
@@ -100,15 +101,15 @@ type Table(ports: Ports, name: string, ?headers: (string * string) list) =
     member this.Watch(query: string) = this.Send("GET", $"/v1/watch/{name}?{query}")
 
     /// How many requests of the HTTP API the node has received, for any table.
-    member this.Started() =
+    member this.RequestCount() =
         Regex.Matches(this.Send("GET", "/metrics").Text, """grpc_server_started.*regatta\.v1\.HTTP.*\} (\d+)""")
-        |> Seq.sumBy (fun found -> int found.Groups[1].Value)
+        |> Seq.sumBy (fun regexMatch -> int regexMatch.Groups[1].Value)
 
     /// Starts a GET, and returns once the node's metrics count it. Nobody else may use the node meanwhile.
-    member this.Waiting(afterTable: string) =
-        let before = this.Started()
+    member this.StartWaitingGet(afterTable: string) =
+        let before = this.RequestCount()
         let pending = this.Start("GET", $"/v1/kv/{name}{afterTable}", [||])
-        until "the node has the request" (fun () -> this.Started() > before)
+        until "the node has the request" (fun () -> this.RequestCount() > before)
         pending
 
     member this.Create() =
@@ -122,7 +123,7 @@ type Table(ports: Ports, name: string, ?headers: (string * string) list) =
 
 module Shared =
     let private fleet = lazy (Fleet.Real OwnProcesses)
-    let private node = lazy (await (fleet.Value.Leader patient))
+    let private node = lazy (await (fleet.Value.Leader longDeadlineOptions))
 
     let lifetime =
         { new IDisposable with

@@ -8,7 +8,7 @@ module Report =
     let private gate = obj ()
 
     /// One line. Shown with the test's output; also appended to the file that REGATTA_TEST_REPORT names, if any.
-    let fact (text: string) =
+    let record (text: string) =
         lock gate (fun () ->
             Console.WriteLine text
 

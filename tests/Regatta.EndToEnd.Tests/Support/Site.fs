@@ -26,13 +26,13 @@ type Site
     static let size = 3
 
     /// A long timeout for all nodes to reach the same state.
-    static let patience = TimeSpan.FromSeconds 120.0
+    static let timeout = TimeSpan.FromSeconds 120.0
 
     let fleet = Fleet.Real(defaultArg hosting OwnProcesses)
     let options = withoutEtcd @ options
     let nodes = if upstreamOf.IsSome then fleet.Site("follower", size, options) else fleet.LeaderSite(size, options)
     let ports = nodes |> List.map _.Ports
-    let traces = new Scratch()
+    let traces = new TempDirectory()
     let mutable isTraced = true
     let mutable wasReady = false
 
@@ -78,9 +78,9 @@ type Site
     /// A node's status of the table; None if it does not answer.
     member _.Status(index: int) = statusOf index
 
-    member site.Fail(what: string) : 'a =
+    member site.Fail(description: string) : 'a =
         let outputs = nodes |> List.mapi (fun index node -> $"--- node {index + 1} printed last:{Environment.NewLine}{node.Log}")
-        failtest (String.concat Environment.NewLine (Seq.append [ $"{what} (seed {Seed.current})" ] outputs))
+        failtest (String.concat Environment.NewLine (Seq.append [ $"{description} (seed {Seed.current})" ] outputs))
 
     /// Starts a node that does not run, and returns at once.
     member _.Start(index: int) =
@@ -90,24 +90,24 @@ type Site
               if isTraced then yield! [ "--raft.trace-dir"; traces.Path ] ]
 
     /// The nodes' traces; None after they have ended.
-    member _.Traced = if isTraced then Some(Traces.read traces.Path) else None
+    member _.CurrentTraces = if isTraced then Some(Traces.read traces.Path) else None
 
     /// No traces during measurements, which they would slow down, and for restored copies of disks, which the specification does not cover.
     member _.EndTraces() =
         if isTraced then
             isTraced <- false
-            let seen = Traces.verify (Traces.read traces.Path)
+            let traceSummary = Traces.verify (Traces.read traces.Path)
 
             if wasReady then
-                Expect.isGreaterThan seen.Elections 0 "elections in the traces of a site that was ready"
+                Expect.isGreaterThan traceSummary.Elections 0 "elections in the traces of a site that was ready"
 
-                Report.fact (Traces.text seen)
+                Report.record (Traces.summary traceSummary)
 
     /// Waits until every node accepts writes; fails if one exits.
-    member _.Ready() =
+    member _.WaitUntilReady() =
         task {
             for node in nodes do
-                do! node.Ready()
+                do! node.WaitForReady()
 
             wasReady <- true
         }
@@ -115,7 +115,7 @@ type Site
     member site.StartAll() =
         task {
             Site.All |> List.iter site.Start
-            do! site.Ready()
+            do! site.WaitUntilReady()
         }
 
     /// kill -9 of these nodes at once, and waits until they are gone.
@@ -128,7 +128,7 @@ type Site
     /// The leader of the table, as reported by the nodes with the highest term.
     member site.Leader() =
         task {
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let mutable leader = None
 
             while Option.isNone leader do
@@ -143,34 +143,36 @@ type Site
                     |> Option.filter (fun index -> index >= 0)
 
                 if leader.IsNone then
-                    if since.Elapsed > patience then site.Fail $"no node knew a leader within {patience}"
+                    if stopwatch.Elapsed > timeout then site.Fail $"no node knew a leader within {timeout}"
 
-                    do! Task.Delay(Readers.pause, TimeProvider.System)
+                    do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
             return leader.Value
         }
 
     /// Waits until all nodes have the same revision, checks that their chain hashes are equal, and returns it.
-    member site.Agree() =
+    member site.WaitForAgreement() =
         task {
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let mutable agreed = None
 
             while Option.isNone agreed do
                 let! answers = Site.All |> List.map statusOf |> Task.WhenAll
-                let known = answers |> Seq.choose id |> List.ofSeq
-                let hashes = known |> List.groupBy _.Revision |> List.map (fun (revision, same) -> revision, same |> List.map _.ChainHash)
+                let statuses = answers |> Seq.choose id |> List.ofSeq
+
+                let hashes =
+                    statuses |> List.groupBy _.Revision |> List.map (fun (revision, same) -> revision, same |> List.map _.ChainHash)
 
                 match hashes |> List.filter (fun (_, hashes) -> (List.distinct hashes).Length > 1) with
-                | (revision, _) :: _ -> site.Fail $"nodes have different histories at revision {revision}: %A{known}"
+                | (revision, _) :: _ -> site.Fail $"nodes have different histories at revision {revision}: %A{statuses}"
                 | [] -> ()
 
                 match hashes with
                 | [ revision, all ] when all.Length = size -> agreed <- Some(int64 revision)
                 | _ ->
-                    if since.Elapsed > patience then site.Fail $"the nodes did not reach one revision within {patience}: %A{known}"
+                    if stopwatch.Elapsed > timeout then site.Fail $"the nodes did not reach one revision within {timeout}: %A{statuses}"
 
-                    do! Task.Delay(Readers.pause, TimeProvider.System)
+                    do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
             return agreed.Value
         }
@@ -191,23 +193,23 @@ type Site
 
         let moveOn worker (stop: CancellationToken) : Task =
             task {
-                let mutable going = true
+                let mutable isRunning = true
 
-                while going && not stop.IsCancellationRequested do
+                while isRunning && not stop.IsCancellationRequested do
                     if worker % 2 = 1 then positions[worker] <- (positions[worker] + 1) % size
 
                     let! isServed = serves positions[worker]
-                    going <- not isServed
+                    isRunning <- not isServed
 
-                    if going then do! Task.Delay(Readers.pause, TimeProvider.System)
+                    if isRunning then do! Task.Delay(Readers.retryDelay, TimeProvider.System)
             }
 
         { Client = fun worker -> clients[positions[worker]]
-          GoesOn = true
-          MoveOn = moveOn }
+          ContinuesAfterFailure = true
+          FailOver = moveOn }
 
     /// No node runs any more.
-    member _.End() = Task.WhenAll([ for node in nodes -> node.Stop() :> Task ]).GetAwaiter().GetResult()
+    member _.StopAll() = Task.WhenAll([ for node in nodes -> node.Stop() :> Task ]).GetAwaiter().GetResult()
 
     interface IDisposable with
         member site.Dispose() =

@@ -21,7 +21,7 @@ type Position =
 
 /// Both sites, with a link to each node of the leader site.
 type TwoSites(leaderOptions: string list) =
-    static let patience = TimeSpan.FromSeconds 120.0
+    static let timeout = TimeSpan.FromSeconds 120.0
     let leader = new Site(leaderOptions)
     let links = [ for node in leader.Nodes -> node.Link.Relay ]
     let follower = new Site([], upstreamOf = (fun _ -> String.concat "," [ for link in links -> link.Address ]))
@@ -29,11 +29,11 @@ type TwoSites(leaderOptions: string list) =
 
     /// As long as the leader site has one history.
     let compare () =
-        match leader.Traced, follower.Traced with
-        | Some theirs, Some ours ->
-            let states = Traces.verifyFollower theirs ours
+        match leader.CurrentTraces, follower.CurrentTraces with
+        | Some leaderTraces, Some followerTraces ->
+            let states = Traces.verifyFollower leaderTraces followerTraces
             Expect.isGreaterThan states 0 "states of the follower site"
-            Report.fact $"traces: {states} times a node of the follower site went on to a state, each time one of the leader site's"
+            Report.record $"traces: {states} times a node of the follower site went on to a state, each time one of the leader site's"
         | _ -> ()
 
     member _.Leader = leader
@@ -41,35 +41,35 @@ type TwoSites(leaderOptions: string list) =
     member _.Links = links
 
     /// Disconnects the sites.
-    member _.Part() =
+    member _.Disconnect() =
         for link in links do
             link.Close()
 
     member _.Until(position: Position) =
         task {
-            let since = Stopwatch.StartNew()
-            let mutable there = false
+            let stopwatch = Stopwatch.StartNew()
+            let mutable isReached = false
 
-            while not there do
-                let! theirs = Site.All |> List.map leader.Status |> Task.WhenAll
-                let! ours = Site.All |> List.map follower.Status |> Task.WhenAll
-                let next = 1UL + (ours |> Seq.choose id |> Seq.map _.Revision |> Seq.fold max 0UL)
+            while not isReached do
+                let! leaderStatuses = Site.All |> List.map leader.Status |> Task.WhenAll
+                let! followerStatuses = Site.All |> List.map follower.Status |> Task.WhenAll
+                let next = 1UL + (followerStatuses |> Seq.choose id |> Seq.map _.Revision |> Seq.fold max 0UL)
                 let has (status: TableStatus) = status.OldestRevision <= next
 
-                there <-
+                isReached <-
                     match position with
-                    | Follows -> theirs |> Array.exists (Option.exists has)
-                    | IsLeftBehind -> theirs |> Array.forall (Option.exists (has >> not))
+                    | Follows -> leaderStatuses |> Array.exists (Option.exists has)
+                    | IsLeftBehind -> leaderStatuses |> Array.forall (Option.exists (has >> not))
 
-                if since.Elapsed > patience then
+                if stopwatch.Elapsed > timeout then
                     leader.Fail
-                        $"after {patience} it was not so that the follower site %A{position}: its next revision is {next}, and of the leader site %A{theirs}"
+                        $"after {timeout} it was not so that the follower site %A{position}: its next revision is {next}, and of the leader site %A{leaderStatuses}"
 
-                if not there then do! Task.Delay(Readers.pause, TimeProvider.System)
+                if not isReached then do! Task.Delay(Readers.retryDelay, TimeProvider.System)
         }
 
     /// Kills the leader site's nodes and does something with their directories.
-    member _.Leaderless(change: string list -> unit) =
+    member _.WithLeaderSiteDown(change: string list -> unit) =
         task {
             do! leader.Kill Site.All
             leader.EndTraces()
@@ -78,13 +78,13 @@ type TwoSites(leaderOptions: string list) =
         }
 
     /// Restores the links.
-    member _.Join() =
+    member _.Reconnect() =
         for node in leader.Nodes do
             node.Link.Relay.CutAfter None
             node.Reconnect()
 
     /// The snapshots of the leader site that were installed so far, on any node of the follower site. They are named after the hash of their content.
-    member _.States =
+    member _.InstalledSnapshots =
         for index in Site.All do
             for table in Directory.GetDirectories(Path.Combine(follower.Data index, "tables")) do
                 for state in Directory.GetDirectories table do
@@ -94,9 +94,9 @@ type TwoSites(leaderOptions: string list) =
         states.Count
 
     /// The chain hash of every node of a site at a revision, as far as they still have it.
-    member private _.Chains(site: Site, revision: int64) =
+    member private _.ChainHashes(site: Site, revision: int64) =
         task {
-            use client = new Client(site.Port 0, Launch.table, patience)
+            use client = new Client(site.Port 0, Launch.table, timeout)
             let! reply = client.HashesAt revision
 
             return
@@ -106,42 +106,42 @@ type TwoSites(leaderOptions: string list) =
 
     /// Waits until every node of the follower site has the leader site's revision. Checks that histories and data are equal, also at some
     /// of the given number of earlier revisions.
-    member sites.Converge(draw: Random, before: int64) =
+    member sites.Converge(random: Random, before: int64) =
         task {
-            let! revision = leader.Agree()
-            let since = Stopwatch.StartNew()
+            let! revision = leader.WaitForAgreement()
+            let stopwatch = Stopwatch.StartNew()
 
             for index in Site.All do
-                use client = new Client(follower.Port index, Launch.table, patience)
+                use client = new Client(follower.Port index, Launch.table, timeout)
 
                 try
-                    do! client.Await revision
+                    do! client.WaitForRevision revision
                 with :? RpcException as e ->
                     follower.Fail $"node {index + 1} did not get to revision {revision}: {e.Status}"
 
-            let! reached = follower.Agree()
+            let! reached = follower.WaitForAgreement()
             Expect.equal reached revision "the follower site's revision"
             let! expected = leader.Clients[0].Dump()
 
             for index in Site.All do
-                let! found = follower.Clients[index].Dump()
-                Expect.equal found expected $"data of follower {index + 1} at revision {revision}"
+                let! actual = follower.Clients[index].Dump()
+                Expect.equal actual expected $"data of follower {index + 1} at revision {revision}"
 
-            for at in revision :: List.init 5 (fun _ -> draw.NextInt64(max 1L (revision - before), max 2L revision)) do
-                let! ours = sites.Chains(follower, at)
-                let! theirs = sites.Chains(leader, at)
+            for at in revision :: List.init 5 (fun _ -> random.NextInt64(max 1L (revision - before), max 2L revision)) do
+                let! followerHashes = sites.ChainHashes(follower, at)
+                let! leaderHashes = sites.ChainHashes(leader, at)
 
-                match List.distinct (ours @ theirs) with
-                | [ _ ] when ours.Length = 3 && theirs.Length = 3 -> ()
-                | _ -> follower.Fail $"histories at revision {at}: follower site %A{ours}, leader site %A{theirs}"
+                match List.distinct (followerHashes @ leaderHashes) with
+                | [ _ ] when followerHashes.Length = 3 && leaderHashes.Length = 3 -> ()
+                | _ -> follower.Fail $"histories at revision {at}: follower site %A{followerHashes}, leader site %A{leaderHashes}"
 
-            return since.Elapsed
+            return stopwatch.Elapsed
         }
 
     interface IDisposable with
         member _.Dispose() =
             use _ = leader
             use _ = follower
-            leader.End()
-            follower.End()
+            leader.StopAll()
+            follower.StopAll()
             AsyncDisposal.check compare

@@ -18,17 +18,17 @@ type Access =
         /// The client that a worker uses now.
         Client: int -> Client
         /// True: the worker continues, and does not use the keys of a call of unknown outcome any more. False: it stops.
-        GoesOn: bool
+        ContinuesAfterFailure: bool
         /// Completes when the worker can continue, or when it is cancelled.
-        MoveOn: int -> CancellationToken -> Task
+        FailOver: int -> CancellationToken -> Task
     }
 
 module Access =
     /// One node; a worker stops at the first call that was not acknowledged.
-    let only client =
+    let singleNode client =
         { Client = fun _ -> client
-          GoesOn = false
-          MoveOn = fun _ _ -> Task.CompletedTask }
+          ContinuesAfterFailure = false
+          FailOver = fun _ _ -> Task.CompletedTask }
 
 /// The acknowledged calls of a running workload. Thread-safe.
 type Acknowledgements(revision: int64) =
@@ -43,19 +43,24 @@ type Acknowledgements(revision: int64) =
     /// The highest revision of a call that has ended, or of the state at the start.
     member _.Highest = lock gate (fun () -> highest)
 
-    member _.Add(client: Client, begun: int64, revision: int64) =
+    member _.Add(client: Client, startedAt: int64, revision: int64) =
         lock gate (fun () ->
             count <- count + 1
             highest <- max highest revision
-            let reached, left = waiting |> List.partition (fun (threshold, _) -> count >= threshold)
-            waiting <- left
+            let reached, remaining = waiting |> List.partition (fun (threshold, _) -> count >= threshold)
+            waiting <- remaining
             reached |> List.iter (fun (_, reached) -> reached.SetResult())
-            let seen, left = watching |> List.partition (fun (through, since, _) -> through = client && begun >= since)
-            watching <- left
-            seen |> List.iter (fun (_, since, seen) -> seen.SetResult(Stopwatch.GetElapsedTime since)))
+
+            let satisfied, remaining =
+                watching |> List.partition (fun (through, watchedSince, _) -> through = client && startedAt >= watchedSince)
+
+            watching <- remaining
+
+            satisfied
+            |> List.iter (fun (_, watchedSince, completion) -> completion.SetResult(Stopwatch.GetElapsedTime watchedSince)))
 
     /// Completes when so many calls have been acknowledged.
-    member _.Reach(threshold: int) : Task =
+    member _.WaitForCount(threshold: int) : Task =
         lock gate (fun () ->
             if count >= threshold then
                 Task.CompletedTask
@@ -65,15 +70,15 @@ type Acknowledgements(revision: int64) =
                 reached.Task)
 
     /// How long it takes from now on until a call through this client is acknowledged that begins after now.
-    member _.GoOn(client: Client) : Task<TimeSpan> =
+    member _.TimeToNextAck(client: Client) : Task<TimeSpan> =
         lock gate (fun () ->
-            let seen = TaskCompletionSource<TimeSpan>(TaskCreationOptions.RunContinuationsAsynchronously)
-            watching <- (client, Stopwatch.GetTimestamp(), seen) :: watching
-            seen.Task)
+            let completion = TaskCompletionSource<TimeSpan>(TaskCreationOptions.RunContinuationsAsynchronously)
+            watching <- (client, Stopwatch.GetTimestamp(), completion) :: watching
+            completion.Task)
 
 /// Calls that are under way. `Finished` gives each worker's calls in order, when all workers have stopped: because of `Stop`, or, where the access
 /// does not go on, each at its first call that was refused or whose outcome is unknown.
-type Running(workers: Task<Operation list> array, acknowledged: Acknowledgements, threshold: int, stop: CancellationTokenSource) =
+type RunningWorkload(workers: Task<Operation list> array, acknowledged: Acknowledgements, threshold: int, stop: CancellationTokenSource) =
     let finished =
         task {
             let! all = Task.WhenAll workers
@@ -85,7 +90,7 @@ type Running(workers: Task<Operation list> array, acknowledged: Acknowledgements
     /// Completes when as many calls as asked for have been acknowledged, or when all workers have stopped before that.
     member _.Loaded =
         task {
-            let! first = Task.WhenAny(acknowledged.Reach threshold, finished)
+            let! first = Task.WhenAny(acknowledged.WaitForCount threshold, finished)
             do! first
 
             if acknowledged.Count < threshold then
@@ -102,7 +107,7 @@ type Running(workers: Task<Operation list> array, acknowledged: Acknowledgements
 
 /// Writers with values that are never used again. The same seed gives the same choices; how calls interleave is up to the machine.
 type Workload(seed: int, size: WorkloadSize) =
-    let draws = Array.init size.Workers (fun worker -> Random(seed + worker))
+    let randoms = Array.init size.Workers (fun worker -> Random(seed + worker))
     let sequences = Array.zeroCreate<int64> size.Workers
     let wrongReads = List<string>()
 
@@ -128,13 +133,13 @@ type Workload(seed: int, size: WorkloadSize) =
         sequences[worker] <- sequences[worker] + 1L
         let text = $"{worker}/{sequences[worker]}/"
         // Letters that differ between consecutive values, so that mixed halves are detected.
-        text.PadRight(text.Length + draws[worker].Next size.MaxValueBytes, char (int 'a' + int (sequences[worker] % 26L)))
+        text.PadRight(text.Length + randoms[worker].Next size.MaxValueBytes, char (int 'a' + int (sequences[worker] % 26L)))
 
     let choose worker (keys: Set<string>) =
-        let draw = draws[worker]
-        let first = draw.Next size.KeysPerWorker
+        let random = randoms[worker]
+        let first = random.Next size.KeysPerWorker
 
-        match draw.Next 10 with
+        match random.Next 10 with
         | 0
         | 1 -> Write [ for offset in 0..2 -> key worker ((first + offset) % size.KeysPerWorker), freshValue worker ]
         | 2 when keys.Contains(key worker first) -> Remove(key worker first)
@@ -158,7 +163,7 @@ type Workload(seed: int, size: WorkloadSize) =
 
     let perform client change =
         task {
-            let begun = Stopwatch.GetTimestamp()
+            let startedAt = Stopwatch.GetTimestamp()
 
             let! outcome =
                 task {
@@ -169,7 +174,11 @@ type Workload(seed: int, size: WorkloadSize) =
                         return outcomeOf error
                 }
 
-            return { Change = change; Begun = begun; Ended = Stopwatch.GetTimestamp(); Outcome = outcome }
+            return
+                { Change = change
+                  StartedAt = startedAt
+                  EndedAt = Stopwatch.GetTimestamp()
+                  Outcome = outcome }
         }
 
     /// The worker must read its own writes, since no other worker writes its keys. A read without options shows them at the node that
@@ -181,48 +190,49 @@ type Workload(seed: int, size: WorkloadSize) =
                 | Write pairs -> List.head pairs |> fun (key, value) -> key, Some value
                 | Remove key -> key, None
 
-            let linearizable = access.GoesOn || draws[worker].Next 2 = 0
-            let! seenAt, found = (access.Client worker).Get(key, linearizable)
+            let linearizable = access.ContinuesAfterFailure || randoms[worker].Next 2 = 0
+            let! readRevision, stored = (access.Client worker).Get(key, linearizable)
 
-            if seenAt < revision || Option.map _.Value found <> expected then
+            if readRevision < revision || Option.map _.Value stored <> expected then
                 lock wrongReads (fun () ->
-                    wrongReads.Add $"{key}, written at revision {revision} as %A{expected}, was read at revision {seenAt} as %A{found}")
+                    wrongReads.Add
+                        $"{key}, written at revision {revision} as %A{expected}, was read at revision {readRevision} as %A{stored}")
         }
 
     let work (access: Access) worker (initial: Set<string>) (acknowledged: Acknowledgements) (stop: CancellationToken) =
         task {
             let operations = List<Operation>()
             let mutable keys = initial
-            let mutable going = true
+            let mutable isRunning = true
 
             let failed () =
                 task {
-                    going <- access.GoesOn
-                    do! access.MoveOn worker stop
+                    isRunning <- access.ContinuesAfterFailure
+                    do! access.FailOver worker stop
                 }
 
-            while going && not stop.IsCancellationRequested do
+            while isRunning && not stop.IsCancellationRequested do
                 let client = access.Client worker
                 let! operation = perform client (choose worker keys)
                 operations.Add operation
 
                 match operation.Outcome with
                 | Acknowledged revision ->
-                    acknowledged.Add(client, operation.Begun, revision)
+                    acknowledged.Add(client, operation.StartedAt, revision)
 
                     keys <-
                         match operation.Change with
                         | Write pairs -> List.fold (fun keys (key, _) -> Set.add key keys) keys pairs
                         | Remove key -> Set.remove key keys
 
-                    if draws[worker].Next 8 = 0 then
+                    if randoms[worker].Next 8 = 0 then
                         try
                             do! readBack access worker operation.Change revision
                         with :? RpcException ->
                             do! failed ()
                 | Refused _ -> do! failed ()
                 | Unknown _ ->
-                    if access.GoesOn then abandon worker operation.Change
+                    if access.ContinuesAfterFailure then abandon worker operation.Change
 
                     do! failed ()
 
@@ -247,6 +257,6 @@ type Workload(seed: int, size: WorkloadSize) =
             Array.init size.Workers (fun worker ->
                 Task.Run<Operation list>(fun () -> work access worker (keysOf worker) acknowledged stop.Token))
 
-        Running(workers, acknowledged, threshold, stop)
+        RunningWorkload(workers, acknowledged, threshold, stop)
 
-    member workload.Start(client: Client, state: TableState, threshold: int) = workload.Start(Access.only client, state, threshold)
+    member workload.Start(client: Client, state: TableState, threshold: int) = workload.Start(Access.singleNode client, state, threshold)

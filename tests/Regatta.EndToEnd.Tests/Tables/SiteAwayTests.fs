@@ -9,13 +9,13 @@ open Regatta.Protocol.V1
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-let private patience = TimeSpan.FromSeconds 120.0
+let private timeout = TimeSpan.FromSeconds 120.0
 
 /// The leader and followers in turn.
-let private victim (site: Site) (draw: Random) round =
+let private pickVictim (site: Site) (random: Random) round =
     task {
         let! leader = site.Leader()
-        return if round % 2 = 1 then leader else (leader + draw.Next(1, 3)) % 3
+        return if round % 2 = 1 then leader else (leader + random.Next(1, 3)) % 3
     }
 
 /// Now and then the node is killed again while it fetches what it lost, and sometimes loses its disk again, too.
@@ -23,46 +23,47 @@ let private wipedNodes =
     Case.ofTask "a node that lost its disk recovers all data automatically, leader and followers in turn" (fun () ->
         task {
             use site = new Site([])
-            let draw = Random Seed.current
+            let random = Random Seed.current
             let load = SiteLoad(site, { Workers = 8; KeysPerWorker = 20; MaxValueBytes = 10_000 }, 6)
             do! site.StartAll()
             let wipes = Scale.pick 1 40
             let mutable again = 0
 
             for wipe in 1..wipes do
-                do! load.Begin(draw.Next(50, 500))
-                let! lost = victim site draw wipe
-                do! site.Kill [ lost ]
-                Directory.Delete(site.Data lost, true)
-                let! _ = load.GoesOn(Site.Except lost, $"node {lost + 1} was killed")
-                site.Start lost
+                do! load.Begin(random.Next(50, 500))
+                let! wipedNode = pickVictim site random wipe
+                do! site.Kill [ wipedNode ]
+                Directory.Delete(site.Data wipedNode, true)
+                let! _ = load.WaitForWritesOn(Site.Except wipedNode, $"node {wipedNode + 1} was killed")
+                site.Start wipedNode
 
-                if draw.Next 2 = 0 then
-                    do! Task.Delay(TimeSpan.FromMilliseconds(float (draw.Next 3000)), TimeProvider.System)
-                    do! site.Kill [ lost ]
+                if random.Next 2 = 0 then
+                    do! Task.Delay(TimeSpan.FromMilliseconds(float (random.Next 3000)), TimeProvider.System)
+                    do! site.Kill [ wipedNode ]
                     again <- again + 1
 
-                    if draw.Next 2 = 0 && Directory.Exists(site.Data lost) then Directory.Delete(site.Data lost, true)
+                    if random.Next 2 = 0 && Directory.Exists(site.Data wipedNode) then Directory.Delete(site.Data wipedNode, true)
 
-                    site.Start lost
+                    site.Start wipedNode
 
-                do! site.Ready()
-                let! _ = load.GoesOn(Site.All, $"node {lost + 1} was back with an empty disk")
-                do! load.More 100
-                do! load.Settle $"after node {lost + 1} lost its disk"
+                do! site.WaitUntilReady()
+                let! _ = load.WaitForWritesOn(Site.All, $"node {wipedNode + 1} was back with an empty disk")
+                do! load.WaitForWrites 100
+                do! load.StopAndVerify $"after node {wipedNode + 1} lost its disk"
 
-            Report.fact $"site, wiped nodes: {wipes} lost disks, {again} killed again while they came back; {load.Text}"
+            Report.record $"site, wiped nodes: {wipes} lost disks, {again} killed again while they came back; {load.Summary}"
         })
 
 /// Tables are flushed and the log is compacted every few seconds, and no log is retained for lagging nodes.
-let private eager = [ "--raft.flush-bytes"; "64KiB"; "--raft.flush-interval"; "1s"; "--raft.retained-log-bytes"; "0" ]
+let private eagerCompactionOptions =
+    [ "--raft.flush-bytes"; "64KiB"; "--raft.flush-interval"; "1s"; "--raft.retained-log-bytes"; "0" ]
 
 /// Waits until the leader has compacted its log past the current end, so that an offline node needs a snapshot.
-let private cutBehindNow (site: Site) leader =
+let private waitForCompaction (site: Site) leader =
     task {
-        let since = Stopwatch.StartNew()
-        let! now = site.Status leader
-        let mutable last = now |> Option.map _.LastLogIndex
+        let stopwatch = Stopwatch.StartNew()
+        let! current = site.Status leader
+        let mutable last = current |> Option.map _.LastLogIndex
         let mutable isCut = false
 
         while not isCut do
@@ -72,9 +73,9 @@ let private cutBehindNow (site: Site) leader =
             | None -> ()
 
             if not isCut then
-                if since.Elapsed > patience then site.Fail $"the leader's log was not cut within {patience}"
+                if stopwatch.Elapsed > timeout then site.Fail $"the leader's log was not cut within {timeout}"
 
-                do! Task.Delay(Readers.pause, TimeProvider.System)
+                do! Task.Delay(Readers.retryDelay, TimeProvider.System)
     }
 
 let private create (client: Client) name =
@@ -84,9 +85,9 @@ let private create (client: Client) name =
     }
 
 /// The tables that a node serves, once it serves exactly these.
-let private serves (site: Site) (index: int) (expected: string list) =
+let private waitForTables (site: Site) (index: int) (expected: string list) =
     task {
-        let since = Stopwatch.StartNew()
+        let stopwatch = Stopwatch.StartNew()
         let mutable served = []
 
         while served <> expected do
@@ -94,9 +95,9 @@ let private serves (site: Site) (index: int) (expected: string list) =
             served <- tables
 
             if served <> expected then
-                if since.Elapsed > patience then site.Fail $"node {index + 1} serves %A{served} and should serve %A{expected}"
+                if stopwatch.Elapsed > timeout then site.Fail $"node {index + 1} serves %A{served} and should serve %A{expected}"
 
-                do! Task.Delay(Readers.pause, TimeProvider.System)
+                do! Task.Delay(Readers.retryDelay, TimeProvider.System)
     }
 
 let private awayForLong =
@@ -104,8 +105,8 @@ let private awayForLong =
         "a node that was offline while the log was compacted gets a snapshot, and learns about created and deleted tables"
         (fun () ->
             task {
-                use site = new Site(eager)
-                let draw = Random Seed.current
+                use site = new Site(eagerCompactionOptions)
+                let random = Random Seed.current
                 let load = SiteLoad(site, { Workers = 8; KeysPerWorker = 20; MaxValueBytes = 10_000 }, 6)
                 do! site.StartAll()
                 do! create site.Clients[0] "t00"
@@ -113,39 +114,39 @@ let private awayForLong =
                 let mutable snapshots = 0
 
                 for absence in 1..absences do
-                    do! load.Begin(draw.Next(50, 500))
-                    let! away = victim site draw absence
-                    do! site.Kill [ away ]
-                    let! _ = load.GoesOn(Site.Except away, $"node {away + 1} was killed")
-                    let here = site.Clients[(away + 1) % 3]
-                    let born, gone = $"t{absence:d2}", $"t{absence - 1:d2}"
-                    do! create here born
-                    let! _ = here.Tables.DeleteAsync(DeleteTableRequest(Name = gone)).ResponseAsync
+                    do! load.Begin(random.Next(50, 500))
+                    let! offlineNode = pickVictim site random absence
+                    do! site.Kill [ offlineNode ]
+                    let! _ = load.WaitForWritesOn(Site.Except offlineNode, $"node {offlineNode + 1} was killed")
+                    let onlineClient = site.Clients[(offlineNode + 1) % 3]
+                    let newTable, oldTable = $"t{absence:d2}", $"t{absence - 1:d2}"
+                    do! create onlineClient newTable
+                    let! _ = onlineClient.Tables.DeleteAsync(DeleteTableRequest(Name = oldTable)).ResponseAsync
                     let! leader = site.Leader()
-                    do! cutBehindNow site leader
-                    do! cutBehindNow site leader
-                    site.Start away
-                    do! site.Ready()
-                    do! serves site away [ Launch.table; born ]
-                    use client = new Client(site.Port away, born)
+                    do! waitForCompaction site leader
+                    do! waitForCompaction site leader
+                    site.Start offlineNode
+                    do! site.WaitUntilReady()
+                    do! waitForTables site offlineNode [ Launch.table; newTable ]
+                    use client = new Client(site.Port offlineNode, newTable)
                     let! revision = client.Put("born", "while you were away")
-                    let! seen, found = client.Get("born", true)
+                    let! readRevision, stored = client.Get("born", true)
 
                     Expect.equal
-                        (seen, Option.map _.Value found)
+                        (readRevision, Option.map _.Value stored)
                         (revision, Some "while you were away")
                         "the new table on the node that was away"
 
-                    do! load.More 50
-                    do! load.Settle $"after node {away + 1} was away"
+                    do! load.WaitForWrites 50
+                    do! load.StopAndVerify $"after node {offlineNode + 1} was away"
 
-                    if not (site.Node(away).Output.Contains("installed a snapshot at index", StringComparison.Ordinal)) then
-                        site.Fail $"node {away + 1} got no snapshot, so the test shows nothing"
+                    if not (site.Node(offlineNode).Output.Contains("installed a snapshot at index", StringComparison.Ordinal)) then
+                        site.Fail $"node {offlineNode + 1} got no snapshot, so the test shows nothing"
 
                     snapshots <- snapshots + 1
 
-                Report.fact
-                    $"site, long absences: {absences}, {snapshots} of them ended with a snapshot, a table created and one deleted in each; {load.Text}"
+                Report.record
+                    $"site, long absences: {absences}, {snapshots} of them ended with a snapshot, a table created and one deleted in each; {load.Summary}"
             })
 
 let tests = testList "nodes that were offline" [ wipedNodes; awayForLong ]

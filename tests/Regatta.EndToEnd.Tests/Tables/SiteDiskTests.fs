@@ -8,10 +8,10 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 let private size = { Workers = 8; KeysPerWorker = 6; MaxValueBytes = 2000 }
-let private patience = TimeSpan.FromSeconds 120.0
+let private timeout = TimeSpan.FromSeconds 120.0
 
 /// A site under load whose nodes have separate disks.
-type private SiteWithDisks(draw: Random) =
+type private SiteWithDisks(random: Random) =
     let disks = List.init 3 (fun _ -> new Ext4Disk(1024))
     let site = new Site([], optionsOf = (fun index -> [ "--data-dir"; Path.Combine(disks[index].Path, "data") ]))
     let load = SiteLoad(site, size, 6)
@@ -24,20 +24,20 @@ type private SiteWithDisks(draw: Random) =
     member _.Victim(round: int) =
         task {
             let! leader = site.Leader()
-            return if round % 2 = 1 then leader else (leader + draw.Next(1, 3)) % 3
+            return if round % 2 = 1 then leader else (leader + random.Next(1, 3)) % 3
         }
 
     /// Restarts the lost nodes, and checks that the site serves all data.
-    member _.Recover(lost: int list, what: string) =
+    member _.Recover(lostNodes: int list, description: string) =
         task {
-            for index in lost do
+            for index in lostNodes do
                 disks[index].Restore()
                 site.Start index
 
-            do! site.Ready()
-            let! _ = load.GoesOn(Site.All, $"the site was whole again after {what}")
-            do! load.More 50
-            do! load.Settle $"after {what}"
+            do! site.WaitUntilReady()
+            let! _ = load.WaitForWritesOn(Site.All, $"the site was whole again after {description}")
+            do! load.WaitForWrites 50
+            do! load.StopAndVerify $"after {description}"
         }
 
     interface IDisposable with
@@ -50,11 +50,11 @@ let private failedSyncs =
         "EIO from the syncs of one node under load: it stops with the reason, the site continues, and it can be started again"
         (fun () ->
             task {
-                FaultySyncs.Needs "failing fsync and fdatasync"
-                Ext4Disk.Needs "losing what a failed sync left behind"
-                use scratch = new Scratch()
-                let draw = Random Seed.current
-                use disked = new SiteWithDisks(draw)
+                FaultySyncs.Require "failing fsync and fdatasync"
+                Ext4Disk.Require "losing what a failed sync left behind"
+                use scratch = new TempDirectory()
+                let random = Random Seed.current
+                use disked = new SiteWithDisks(random)
                 let site, load = disked.Site, disked.Load
                 do! site.StartAll()
                 let faults = Scale.pick 1 20
@@ -62,12 +62,12 @@ let private failedSyncs =
                 let mutable longest = TimeSpan.Zero
 
                 for fault in 1..faults do
-                    do! load.Begin(draw.Next(50, 500))
+                    do! load.Begin(random.Next(50, 500))
                     let! victim = disked.Victim fault
                     let node = site.Node victim
-                    use syncs = FaultySyncs.Attach(FailsWithEio, node.Id, scratch.Sub $"strace-{fault}")
-                    let! code = node.Exit patience
-                    let! gap = load.GoesOn(Site.Except victim, $"node {victim + 1} stopped")
+                    use syncs = FaultySyncs.Attach(FailsWithEio, node.Id, scratch.PathOf $"strace-{fault}")
+                    let! code = node.WaitForExit timeout
+                    let! gap = load.WaitForWritesOn(Site.Except victim, $"node {victim + 1} stopped")
                     longest <- max longest gap
 
                     if code = 0 || not (node.Output.Contains("Input/output error", StringComparison.OrdinalIgnoreCase)) then
@@ -80,23 +80,23 @@ let private failedSyncs =
 
                 if failures = 0 then site.Fail "no sync failed, so the test shows nothing"
 
-                Report.fact
-                    $"site, EIO: {faults} nodes stopped with a reason ({failures} failed syncs), writes went on within {longest.TotalSeconds:f2} s; {load.Text}"
+                Report.record
+                    $"site, EIO: {faults} nodes stopped with a reason ({failures} failed syncs), writes went on within {longest.TotalSeconds:f2} s; {load.Summary}"
             })
 
 /// A single node stops because its disk fails; all three are killed at the same time, because the last ones would not notice.
 let private powerLosses =
     Case.ofTask "power loss of one node and of all three at once: no acknowledged write is lost" (fun () ->
         task {
-            Ext4Disk.Needs "power loss"
-            let draw = Random Seed.current
-            use disked = new SiteWithDisks(draw)
+            Ext4Disk.Require "power loss"
+            let random = Random Seed.current
+            use disked = new SiteWithDisks(random)
             let site, load = disked.Site, disked.Load
             do! site.StartAll()
             let losses = Scale.pick 2 52
 
             for loss in 1..losses do
-                do! load.Begin(draw.Next(1, 500))
+                do! load.Begin(random.Next(1, 500))
 
                 if loss % 2 = 0 then
                     for index in Site.All do
@@ -107,20 +107,24 @@ let private powerLosses =
                 else
                     let! victim = disked.Victim(loss / 2)
                     disked.Disk(victim).CutPower()
-                    let! code = site.Node(victim).Exit patience
+                    let! code = site.Node(victim).WaitForExit timeout
 
                     if code = 0 then site.Fail $"node {victim + 1}, whose disk is gone, ended with exit code 0"
 
                     do! disked.Recover([ victim ], $"power loss of node {victim + 1}")
 
-            Report.fact $"site, power loss: {losses}, of one node and of all three in turn; {load.Text}"
+            Report.record $"site, power loss: {losses}, of one node and of all three in turn; {load.Summary}"
         })
 
 /// Waits until another node is the leader; returns this node after a timeout.
-let rec private anotherLeader (site: Site) (former: int) (since: Stopwatch) =
+let rec private waitForNewLeader (site: Site) (formerLeader: int) (stopwatch: Stopwatch) =
     task {
         let! leader = site.Leader()
-        if leader = former && since.Elapsed < patience then return! anotherLeader site former since else return leader
+
+        if leader = formerLeader && stopwatch.Elapsed < timeout then
+            return! waitForNewLeader site formerLeader stopwatch
+        else
+            return leader
     }
 
 /// Node 1 has a small disk.
@@ -139,27 +143,27 @@ let private lowDisk =
                 do! site.StartAll()
                 let! _ = site.Clients[0].MoveLeader 1
                 do! load.Begin 50
-                disk.FillUpTo(mark - 16L * megabyte)
-                let since = Stopwatch.StartNew()
+                disk.FillLeaving(mark - 16L * megabyte)
+                let stopwatch = Stopwatch.StartNew()
 
-                let! leader = anotherLeader site 0 since
-                let moving = since.Elapsed
-                if leader = 0 then site.Fail $"node 1 still leads {patience} after its disk was low"
-                let! _ = load.GoesOn(Site.All, "a disk was low")
+                let! leader = waitForNewLeader site 0 stopwatch
+                let moving = stopwatch.Elapsed
+                if leader = 0 then site.Fail $"node 1 still leads {timeout} after its disk was low"
+                let! _ = load.WaitForWritesOn(Site.All, "a disk was low")
                 let! status = site.Clients[1].Status()
 
                 if status.Errors |> Seq.exists _.StartsWith("node 1 is low on disk space") |> not then
                     site.Fail $"node 2 does not say that node 1 is low on disk space: %A{List.ofSeq status.Errors}"
 
-                disk.FillUpTo(48L * megabyte)
-                let! gap = load.GoesOn(Site.Except 0, "a disk was full")
-                disk.MakeRoom()
-                do! site.Ready()
-                do! load.More 50
-                do! load.Settle "after a disk was full"
+                disk.FillLeaving(48L * megabyte)
+                let! gap = load.WaitForWritesOn(Site.Except 0, "a disk was full")
+                disk.Release()
+                do! site.WaitUntilReady()
+                do! load.WaitForWrites 50
+                do! load.StopAndVerify "after a disk was full"
 
-                Report.fact
-                    $"site, one full disk: another node led {moving.TotalSeconds:f1} s after it was low, writes went on {gap.TotalSeconds:f2} s after it was full; {load.Text}"
+                Report.record
+                    $"site, one full disk: another node led {moving.TotalSeconds:f1} s after it was low, writes went on {gap.TotalSeconds:f2} s after it was full; {load.Summary}"
             })
 
 /// As docs/how-to/operations.md says: the node is stopped, and another machine starts it with an empty disk.
@@ -173,17 +177,17 @@ let private replacements =
 
             for index in Site.All do
                 do! load.Begin 200
-                let! code = site.Node(index).Terminate patience
+                let! code = site.Node(index).Terminate timeout
                 if code <> 0 then site.Fail $"node {index + 1} ended with exit code {code}"
-                let! gap = load.GoesOn(Site.Except index, $"node {index + 1} was stopped")
+                let! gap = load.WaitForWritesOn(Site.Except index, $"node {index + 1} was stopped")
                 longest <- max longest gap
                 Directory.Delete(site.Data index, true)
                 site.Start index
-                do! site.Ready()
-                let! _ = load.GoesOn(Site.All, $"node {index + 1} was replaced")
-                do! load.Settle $"after node {index + 1} was replaced"
+                do! site.WaitUntilReady()
+                let! _ = load.WaitForWritesOn(Site.All, $"node {index + 1} was replaced")
+                do! load.StopAndVerify $"after node {index + 1} was replaced"
 
-            Report.fact $"site, all nodes replaced: writes went on within {longest.TotalSeconds:f2} s; {load.Text}"
+            Report.record $"site, all nodes replaced: writes went on within {longest.TotalSeconds:f2} s; {load.Summary}"
         })
 
 let tests = Expecto.Tests.testList "a site's disks" [ failedSyncs; powerLosses; lowDisk; Tier.long replacements ]

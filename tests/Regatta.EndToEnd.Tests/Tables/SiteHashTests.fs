@@ -8,15 +8,16 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 /// The nodes' answers, without those that have none.
-let private answers (reply: Regatta.Protocol.V1Ext.TableHashResponse) =
+let private nodeHashes (reply: Regatta.Protocol.V1Ext.TableHashResponse) =
     reply.Nodes |> Seq.filter (fun node -> node.Error = "") |> List.ofSeq
 
 /// Every answer has a hash of the content, and all are the same, of the revision in the header.
 let private expectSame (site: Site) (count: int) (reply: Regatta.Protocol.V1Ext.TableHashResponse) =
-    let seen = answers reply |> List.map (fun node -> node.Revision, node.Hash, node.ChainHash)
+    let hashes = nodeHashes reply |> List.map (fun node -> node.Revision, node.Hash, node.ChainHash)
 
-    match List.distinct seen with
-    | [ revision, hash, chain ] when seen.Length = count && revision = reply.Header.Revision && hash.Length = 16 && chain.Length = 16 -> ()
+    match List.distinct hashes with
+    | [ revision, hash, chain ] when hashes.Length = count && revision = reply.Header.Revision && hash.Length = 16 && chain.Length = 16 ->
+        ()
     | _ -> site.Fail $"{count} nodes should have the same content at revision {reply.Header.Revision}: {reply}"
 
 let private underWrites =
@@ -62,16 +63,16 @@ let private underWrites =
             stop.Cancel()
             let! written = Task.WhenAll writers
             let! leader = site.Leader()
-            let lost = (leader + 1) % 3
-            do! site.Kill [ lost ]
+            let lostNode = (leader + 1) % 3
+            do! site.Kill [ lostNode ]
             let! reply = clients[leader].Hashes()
             expectSame site 2 reply
-            let down = reply.Nodes |> Seq.find (fun node -> node.NodeId = uint64 (lost + 1))
-            Expect.stringContains down.Error $"node {lost + 1}" "why there is no third answer"
+            let down = reply.Nodes |> Seq.find (fun node -> node.NodeId = uint64 (lostNode + 1))
+            Expect.stringContains down.Error $"node {lostNode + 1}" "why there is no third answer"
 
             Expect.isGreaterThan revisions.Count (rounds / 2) "the table was written to meanwhile"
 
-            Report.fact
+            Report.record
                 $"site, hashes under writes: {12 * rounds} of three nodes at {revisions.Count} revisions, {Array.sum written} writes"
         })
 

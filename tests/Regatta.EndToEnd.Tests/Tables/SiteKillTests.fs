@@ -21,13 +21,13 @@ let private kills = [ KillLeader; KillFollower; KillTwo; KillAll ]
 let private stops = [ StopLeader; StopLeader; StopFollower ]
 
 /// All kinds of faults in each repetition, in random order, so that a short run has all of them, too.
-let private shuffled (draw: Random) (faults: Fault list) =
+let private shuffled (random: Random) (faults: Fault list) =
     let shuffled = Array.ofList faults
-    draw.Shuffle shuffled
+    random.Shuffle shuffled
     List.ofArray shuffled
 
 /// The longest and how often.
-type private Longest() =
+type private MaxDuration() =
     let mutable longest = TimeSpan.Zero
     let mutable count = 0
 
@@ -35,20 +35,20 @@ type private Longest() =
         count <- count + 1
         longest <- max longest time
 
-    member _.Text what =
+    member _.Summary description =
         if count = 0 then
             ""
         else
-            $", writes through every other node went on within {longest.TotalSeconds:f2} s {what} ({count} times)"
+            $", writes through every other node went on within {longest.TotalSeconds:f2} s {description} ({count} times)"
 
-type private Faults(site: Site, load: SiteLoad, draw: Random) =
-    let afterKill = Longest()
-    let afterStop = Longest()
+type private FaultInjector(site: Site, load: SiteLoad, random: Random) =
+    let afterKill = MaxDuration()
+    let afterStop = MaxDuration()
     let mutable killed = 0
     let mutable whileStarting = 0
     let mutable events = 0
 
-    let aWhile (most: int) = Task.Delay(TimeSpan.FromMilliseconds(float (draw.Next most)), TimeProvider.System)
+    let randomDelay (maxMs: int) = Task.Delay(TimeSpan.FromMilliseconds(float (random.Next maxMs)), TimeProvider.System)
 
     let victims fault =
         task {
@@ -60,8 +60,8 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
                 | KillLeader
                 | StopLeader -> [ leader ]
                 | KillFollower
-                | StopFollower -> [ followers[draw.Next 2] ]
-                | KillTwo -> Site.All |> List.except [ draw.Next 3 ]
+                | StopFollower -> [ followers[random.Next 2] ]
+                | KillTwo -> Site.All |> List.except [ random.Next 3 ]
                 | KillAll -> Site.All
         }
 
@@ -70,8 +70,8 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
         task {
             site.Start index
 
-            if draw.Next 5 = 0 then
-                do! aWhile 2500
+            if random.Next 5 = 0 then
+                do! randomDelay 2500
                 do! site.Kill [ index ]
                 whileStarting <- whileStarting + 1
                 site.Start index
@@ -83,10 +83,10 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
             killed <- killed + nodes.Length
 
             if nodes.Length = 1 then
-                let! gap = load.GoesOn(Site.Except nodes.Head, $"%A{fault}")
+                let! gap = load.WaitForWritesOn(Site.Except nodes.Head, $"%A{fault}")
                 afterKill.Add gap
 
-            do! aWhile 1500
+            do! randomDelay 1500
 
             for index in nodes do
                 do! restart index
@@ -96,26 +96,26 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
     let stop fault (node: int) =
         task {
             site.Node(node).Pause()
-            let until = Task.Delay(TimeSpan.FromMilliseconds(float (draw.Next(100, Scale.pick 2_000 10_000))), TimeProvider.System)
-            let goesOn = load.GoesOn(Site.Except node, $"%A{fault}")
+            let until = Task.Delay(TimeSpan.FromMilliseconds(float (random.Next(100, Scale.pick 2_000 10_000))), TimeProvider.System)
+            let writesResumed = load.WaitForWritesOn(Site.Except node, $"%A{fault}")
 
-            if fault = StopLeader && draw.Next 4 > 0 then
-                let! _ = goesOn
+            if fault = StopLeader && random.Next 4 > 0 then
+                let! _ = writesResumed
                 ()
 
             do! until
             // It reads them first when it continues, and may still believe that it is the leader.
             load.ReadOn(node, 16)
             site.Node(node).Resume()
-            let! gap = goesOn
+            let! gap = writesResumed
             afterStop.Add gap
         }
 
-    member _.Inflict(fault: Fault) =
+    member _.Inject(fault: Fault) =
         task {
             events <- events + 1
             let! nodes = victims fault
-            do! aWhile 300
+            do! randomDelay 300
 
             match fault with
             | KillLeader
@@ -125,51 +125,51 @@ type private Faults(site: Site, load: SiteLoad, draw: Random) =
             | StopLeader
             | StopFollower -> do! stop fault nodes.Head
 
-            do! site.Ready()
-            let! _ = load.GoesOn(Site.All, $"the site was whole again after %A{fault}")
-            do! load.More 50
+            do! site.WaitUntilReady()
+            let! _ = load.WaitForWritesOn(Site.All, $"the site was whole again after %A{fault}")
+            do! load.WaitForWrites 50
         }
 
-    member _.Text =
+    member _.Summary =
         let kills = if killed = 0 then "" else $" ({killed} nodes killed under load and {whileStarting} during the start after it)"
-        $"""{events} faults{kills}{afterKill.Text "of the kill of one node"}{afterStop.Text "of a SIGSTOP"}"""
+        $"""{events} faults{kills}{afterKill.Summary "of the kill of one node"}{afterStop.Summary "of a SIGSTOP"}"""
 
-let private survives name (options: string list) (kinds: Fault list) (rounds: int) =
+let private faultTest name (options: string list) (kinds: Fault list) (rounds: int) =
     Case.ofTask name (fun () ->
         task {
             use site = new Site(options)
-            let draw = Random Seed.current
+            let random = Random Seed.current
             do! site.StartAll()
             let load = SiteLoad(site, size, 6)
-            let faults = Faults(site, load, draw)
+            let faults = FaultInjector(site, load, random)
 
             for round in 1..rounds do
-                for fault in shuffled draw kinds do
-                    do! load.Begin(draw.Next(1, 300))
-                    do! faults.Inflict fault
-                    do! load.Settle $"after %A{fault}"
+                for fault in shuffled random kinds do
+                    do! load.Begin(random.Next(1, 300))
+                    do! faults.Inject fault
+                    do! load.StopAndVerify $"after %A{fault}"
 
                 // The long set takes the better part of an hour.
                 if round % 10 = 0 then
-                    printfn $"site, after {round} of {rounds} rounds with seed {Seed.current}: {faults.Text}; {load.Text}"
+                    printfn $"site, after {round} of {rounds} rounds with seed {Seed.current}: {faults.Summary}; {load.Summary}"
 
-            Report.fact $"site, %s{name}: {faults.Text}; {load.Text}"
+            Report.record $"site, %s{name}: {faults.Summary}; {load.Summary}"
         })
 
 let tests =
     testList
         "a site of three nodes"
-        [ survives
+        [ faultTest
               "kill -9 of the leader, a follower, two and all: no acknowledged write is lost, no read is stale"
               []
               kills
               (Scale.pick 1 84)
-          survives
+          faultTest
               "SIGSTOP and SIGCONT of the leader and of followers: no acknowledged write is lost, no read is stale"
               []
               stops
               (Scale.pick 1 67)
-          survives
+          faultTest
               "on the DotNext engine, kill -9 of the leader and of all: no acknowledged write is lost, no read is stale"
               [ "--raft.engine"; "dotnext" ]
               [ KillLeader; KillAll ]

@@ -11,24 +11,24 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 
 /// Long enough for a table that is elected at last on a loaded machine; the measured times are reported.
-let private patience = TimeSpan.FromSeconds 60.0
+let private timeout = TimeSpan.FromSeconds 60.0
 
 let private name number = $"table{number:d3}"
 
 /// How long after the request for a new table its first write was acknowledged.
-let private firstWrite (site: Site) table =
+let private timeToFirstWrite (site: Site) table =
     task {
-        let since = Stopwatch.StartNew()
+        let stopwatch = Stopwatch.StartNew()
         let! _ = site.Clients[0].Tables.CreateAsync(CreateTableRequest(Name = table)).ResponseAsync
-        use client = new Client(site.Port 0, table, patience)
+        use client = new Client(site.Port 0, table, timeout)
         let! _ = client.Put("first", "write")
-        return since.Elapsed
+        return stopwatch.Elapsed
     }
 
 /// The table's leader and term, as a node sees them.
 type private Leadership = { Table: string; Leader: string; Term: uint64 }
 
-let private reigns (site: Site) (index: int) =
+let private leaderships (site: Site) (index: int) =
     task {
         let! status = site.Clients[index].Status()
 
@@ -41,7 +41,7 @@ let private reigns (site: Site) (index: int) =
 /// CPU that the three processes took since they started, and what they hold in memory.
 let private usage (site: Site) =
     let processes = Site.All |> List.map (fun index -> Process.GetProcessById (site.Node index).Id)
-    let sum (what: Process -> float) = processes |> List.sumBy what
+    let sum (selector: Process -> float) = processes |> List.sumBy selector
     let usage = sum _.TotalProcessorTime.TotalSeconds, sum (fun running -> float running.WorkingSet64)
     processes |> List.iter _.Dispose()
     usage
@@ -50,7 +50,7 @@ let private usage (site: Site) =
 /// connections.
 let private idle (site: Site) (time: TimeSpan) =
     task {
-        let! _ = site.Agree()
+        let! _ = site.WaitForAgreement()
         do! Task.Delay(time, TimeProvider.System)
         let before, _ = usage site
         do! Task.Delay(time, TimeProvider.System)
@@ -63,7 +63,7 @@ let private write (site: Site) (writers: int) (tables: int) (stop: CancellationT
     [ for writer in 0 .. writers - 1 do
           Task.Run<int>(fun () ->
               task {
-                  use client = new Client(site.Port(writer % 3), name (writer % tables), patience)
+                  use client = new Client(site.Port(writer % 3), name (writer % tables), timeout)
                   let mutable count = 0
 
                   while not stop.IsCancellationRequested do
@@ -90,42 +90,42 @@ let private manyTables =
             let creations = Array.zeroCreate<TimeSpan> tables
 
             // The quick run waits for several elections at a time.
-            for some in Array.chunkBySize (Scale.pick 4 1) [| 0 .. idleTables - 1 |] do
-                let! times = some |> Array.map (name >> firstWrite site) |> Task.WhenAll
-                times.CopyTo(creations, some[0])
+            for chunk in Array.chunkBySize (Scale.pick 4 1) [| 0 .. idleTables - 1 |] do
+                let! times = chunk |> Array.map (name >> timeToFirstWrite site) |> Task.WhenAll
+                times.CopyTo(creations, chunk[0])
 
             let! idleCores, idleBytes = idle site rest
 
             for table in idleTables .. tables - 1 do
-                let! time = firstWrite site (name table)
+                let! time = timeToFirstWrite site (name table)
                 creations[table] <- time
 
-            let! before = reigns site 0
+            let! before = leaderships site 0
             use stop = new CancellationTokenSource()
             let writing = write site writers tables stop.Token
             do! Task.Delay(duration, TimeProvider.System)
             stop.Cancel()
             let! counts = Task.WhenAll writing
-            let! _ = site.Agree()
+            let! _ = site.WaitForAgreement()
 
             for index in Site.All do
-                let! after = reigns site index
+                let! after = leaderships site index
                 Expect.equal after before $"the leaders and terms that node {index + 1} sees after the load"
 
             let leaders =
                 before |> List.countBy _.Leader |> List.map (fun (leader, count) -> $"{count} on node {leader}") |> String.concat ", "
 
             do! site.Kill [ 1 ]
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             site.Start 1
-            do! site.Ready()
-            let restart = since.Elapsed
+            do! site.WaitUntilReady()
+            let restart = stopwatch.Elapsed
             let kib = (idleBytes - emptyBytes) / 3.0 / float idleTables / 1024.0
 
-            Report.fact
+            Report.record
                 $"site, {tables} tables, {writers} writers for {duration.TotalSeconds} s: {Seq.sum counts} writes, all acknowledged, no leader lost ({leaders}); new table to first write at most {(Seq.max creations).TotalSeconds:f2} s; a killed node ready again after {restart.TotalSeconds:f2} s"
 
-            Report.fact
+            Report.record
                 $"site, {idleTables} idle tables: {100.0 * idleCores:f1} %% of a core for the three nodes (one table: {100.0 * emptyCores:f1} %%), {kib:f0} KiB per table and node"
 
             // A dozen tables tell nothing: the processes' own memory varies by more.
@@ -141,14 +141,14 @@ let private catchUp =
             use site = new Site(options)
             do! site.StartAll()
             let megabytes = Scale.pick 20 1024
-            let draw = Random Seed.current
+            let random = Random Seed.current
             let! leader = site.Leader()
-            let away = (leader + 1) % 3
-            do! site.Kill [ away ]
+            let offlineNode = (leader + 1) % 3
+            do! site.Kill [ offlineNode ]
 
             let value () =
                 let bytes = Array.zeroCreate<byte>(3 * 128 * 1024)
-                draw.NextBytes bytes
+                random.NextBytes bytes
                 Convert.ToBase64String bytes
 
             use client = new Client(site.Port leader, Launch.table)
@@ -171,16 +171,16 @@ let private catchUp =
                         return count
                     })
 
-            let since = Stopwatch.StartNew()
-            site.Start away
-            do! site.Ready()
-            let ready = since.Elapsed
+            let stopwatch = Stopwatch.StartNew()
+            site.Start offlineNode
+            do! site.WaitUntilReady()
+            let ready = stopwatch.Elapsed
             stop.Cancel()
             let! writes = others
-            let! _ = site.Agree()
+            let! _ = site.WaitForAgreement()
 
-            Report.fact
-                $"site, a node {megabytes} MiB behind: ready after {ready.TotalSeconds:f1} s, equal {(since.Elapsed - ready).TotalSeconds:f1} s later; {writes} writes acknowledged meanwhile"
+            Report.record
+                $"site, a node {megabytes} MiB behind: ready after {ready.TotalSeconds:f1} s, equal {(stopwatch.Elapsed - ready).TotalSeconds:f1} s later; {writes} writes acknowledged meanwhile"
         })
 
 let tests = testSequenced (testList "site, scale" [ manyTables; catchUp ])

@@ -20,13 +20,16 @@ let private errorTables =
             let error = ServerError(kind, "why")
             let code = (V1Errors.StatusOf error).StatusCode
             Expect.isTrue (code <> StatusCode.OK && Enum.IsDefined code) $"{kind} has the code {code}"
-            Expect.equal (string code) (string error.General) $"the code of {kind}"
-            Expect.equal (EtcdErrors.Table.ContainsKey kind) (kind <> error.General) $"{kind} in etcd's table"
-            let read = V1Errors.Read(V1Errors.ToRpcException(error.With("name", "value")))
+            Expect.equal (string code) (string error.GeneralKind) $"the code of {kind}"
+            Expect.equal (EtcdErrors.StatusByKind.ContainsKey kind) (kind <> error.GeneralKind) $"{kind} in etcd's table"
+            let read = V1Errors.FromRpcException(V1Errors.ToRpcException(error.With("name", "value")))
             Expect.equal (read.Kind, read.Message, read.Metadata["name"]) (kind, "why", "value") "at another site"
             // Clients repeat a call that ends so.
             if (EtcdErrors.StatusOf error).StatusCode = StatusCode.Unavailable then
-                Expect.contains [ ErrorKind.Unavailable; ErrorKind.NotFound ] error.General $"{kind} must mean that nothing was written")
+                Expect.contains
+                    [ ErrorKind.Unavailable; ErrorKind.NotFound ]
+                    error.GeneralKind
+                    $"{kind} must mean that nothing was written")
 
 let private reasons =
     testCase "the reasons that clients name are those of the server, and damaged details give no reason" (fun () ->
@@ -59,7 +62,7 @@ let private forwardedTxn =
             [ Mvcc.RequestOp(RequestDeleteRange = Mvcc.RequestOp.Types.DeleteRange(Key = key, RangeEnd = last, PrevKv = true))
               Mvcc.RequestOp(RequestDeleteRange = Mvcc.RequestOp.Types.DeleteRange(Key = key, Count = true)) ]
 
-        Expect.equal (V1Requests.Request(t, V1Requests.Command sent)) sent "the forwarded request")
+        Expect.equal (V1RequestMapper.ToRequest(t, V1RequestMapper.ToCommand sent)) sent "the forwarded request")
 
 let private forwardedRange =
     testCase "a range of regatta.v1 reaches the leader site with all its fields" (fun () ->
@@ -81,16 +84,16 @@ let private forwardedRange =
                 Linearizable = true
             )
 
-        Expect.equal (V1Requests.Request(t, V1Requests.Query sent, 4L)) sent "the forwarded request")
+        Expect.equal (V1RequestMapper.ToRequest(t, V1RequestMapper.ToQuery sent, 4L)) sent "the forwarded request")
 
-let private bearing (node: RunningNode) headers who =
+let private bearerHeaders (node: RunningNode) headers identity =
     task {
         let! token =
-            V1Ext.Access.AccessClient(node.Clients.Invoker).CreateTokenAsync(V1Ext.CreateTokenRequest(Who = who), headers = headers)
+            V1Ext.Access.AccessClient(node.Clients.Invoker).CreateTokenAsync(V1Ext.CreateTokenRequest(Who = identity), headers = headers)
 
-        let bearing = Metadata()
-        bearing.Add("authorization", $"Bearer {token.Token}")
-        return bearing
+        let metadata = Metadata()
+        metadata.Add("authorization", $"Bearer {token.Token}")
+        return metadata
     }
 
 let private lapsedWaiter =
@@ -98,10 +101,10 @@ let private lapsedWaiter =
         Nodes.using [ "etcd.listen", "0=t" ] (fun node ->
             task {
                 let access, locks = V1Ext.Access.AccessClient node.Clients.Invoker, Etcd.Lock.LockClient node.Clients.Etcd
-                let! root = bearing node (Metadata()) "root"
+                let! root = bearerHeaders node (Metadata()) "root"
                 let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true), root)
                 let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "waiter", Tables = "t", Read = true, Write = true), root)
-                let! waiter = bearing node root "waiter"
+                let! waiter = bearerHeaders node root "waiter"
                 let! held = locks.LockAsync(Etcd.LockRequest(Name = Bytes.text "l"), root)
                 let waiting = locks.LockAsync(Etcd.LockRequest(Name = Bytes.text "l"), waiter).ResponseAsync
 
@@ -113,7 +116,7 @@ let private lapsedWaiter =
                         MinRevision = uint64 held.Header.Revision + 1UL
                     )
 
-                let! _ = node.Clients.Kv.RangeAsync(queued, root, Nullable(DateTime.UtcNow + Nodes.patience))
+                let! _ = node.Clients.Kv.RangeAsync(queued, root, Nullable(DateTime.UtcNow + Nodes.testTimeout))
                 let! _ = access.DeleteTokensAsync(V1Ext.DeleteTokensRequest(Who = "waiter"), root)
                 let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = held.Key), root)
                 let! status = Status.ofCall waiting
@@ -124,25 +127,25 @@ let private lapsedWaiter =
 
 let private addedNode =
     testAsync "a node that joins the site later is asked for its freshness watermarks" {
-        let nodes, asked = ResizeArray [ 1L ], ResizeArray()
+        let nodes, requests = ResizeArray [ 1L ], ResizeArray()
 
         let link =
-            { new Regatta.Tables.ISiteLink with
+            { new Regatta.Tables.ISitePeerRpc with
                 member _.Nodes = Collections.Immutable.ImmutableArray.CreateRange nodes
-                member _.Unreachable = Collections.Immutable.ImmutableArray.Empty
-                member _.AddressOf _ = ""
-                member _.AnswerBy _ = ()
+                member _.UnreachableNodeDescriptions = Collections.Immutable.ImmutableArray.Empty
+                member _.GetAddress _ = ""
+                member _.SetHandler _ = ()
 
-                member _.AskAsync(node, _, _) =
-                    asked.Add node
+                member _.CallAsync(node, _, _) =
+                    requests.Add node
                     Task.FromResult ReadOnlyMemory.Empty }
 
         let time = TimeProvider.System
-        let messages = Staleness.ProbeMessages(Catalogue.ServedTables(), Guid.Empty, time)
-        let probe = Staleness.PeerProbe(Members.SiteRpc(link, Options.ServerOptions(), time), messages, time)
+        let messages = Staleness.WatermarkMessages(Catalogue.ServedTables(), Guid.Empty, time)
+        let probe = Staleness.PeerWatermarkProbe(Members.PeerRpcClient(link, Options.ServerOptions(), time), messages, time)
         nodes.Add 2L
-        do! probe.ProbeAllAsync((fun _ -> true), Nodes.patience, Threading.CancellationToken.None) |> Async.AwaitTask
-        Expect.sequenceEqual asked [ 2L ] "the nodes that were asked"
+        do! probe.ProbeAllAsync((fun _ -> true), Nodes.testTimeout, Threading.CancellationToken.None) |> Async.AwaitTask
+        Expect.sequenceEqual requests [ 2L ] "the nodes that were asked"
     }
 
 /// One API's put of a key, a value and a lease; it returns the revision and the value before.
@@ -167,14 +170,14 @@ let private etcdPut: Put =
 let private puts =
     Nodes.test "a put is authorized, limited, signed and applied alike by both APIs, at both sites, with and without a lease" (fun () ->
         task {
-            use home = new Scratch()
-            use away = new Scratch()
-            use! leader = Nodes.start home.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
+            use leaderDir = new Scratch()
+            use followerDir = new Scratch()
+            use! leader = Nodes.start leaderDir.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
             let access = V1Ext.Access.AccessClient leader.Clients.Invoker
-            let! root = bearing leader (Metadata()) "root"
+            let! root = bearerHeaders leader (Metadata()) "root"
             let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "root", Tables = "*", Admin = true), root)
             let! _ = access.GrantAsync(V1Ext.AccessRule(Who = "*", Tables = "t", Read = true), root)
-            use! follower = Followers.start away.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
+            use! follower = Followers.start followerDir.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
             let! _ = Followers.read follower "t" "none" 0UL
 
             let! granted =
@@ -229,10 +232,10 @@ let private puts =
 let private limitsWithTtl =
     Nodes.test "a put with a time to live at a follower site has the leader site's limits" (fun () ->
         task {
-            use home = new Scratch()
-            use away = new Scratch()
-            use! leader = Nodes.start home.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
-            use! follower = Followers.start away.Path (string leader.Node.ReplicationAddress) [ "limits.max-value-bytes", "10" ]
+            use leaderDir = new Scratch()
+            use followerDir = new Scratch()
+            use! leader = Nodes.start leaderDir.Path [ "etcd.listen", "0=t"; "limits.max-value-bytes", "100" ]
+            use! follower = Followers.start followerDir.Path (string leader.Node.ReplicationAddress) [ "limits.max-value-bytes", "10" ]
             let! _ = Followers.read follower "t" "none" 0UL
 
             let put bytes =

@@ -31,7 +31,7 @@ module ReferenceDocs =
           "the range operations of a transaction have a page each, so its reply may be too large to be received",
           "they share one page; `more` says which one was truncated" ]
 
-    let private kept =
+    let private keptQuirks =
         [ "`deleted` is 0 unless `count` or `prev_kv` is requested"
           "NOT_EQUAL on the value of a missing key is false"
           "a missing single key returns an empty response, not NOT_FOUND"
@@ -39,7 +39,7 @@ module ReferenceDocs =
           "an unknown table returns NOT_FOUND for KV calls and INVALID_ARGUMENT for Tables.Delete" ]
 
     /// The meaning of each status, and whether a write with it was applied.
-    let private meanings =
+    let private statusMeanings =
         [ "INVALID_ARGUMENT, FAILED_PRECONDITION", "The request is invalid. The message says why.", "no", "Correct the request."
           "NOT_FOUND, ALREADY_EXISTS", "The table does not exist, or already exists.", "no", "Check the name."
           "OUT_OF_RANGE", "The revision is compacted or does not exist yet.", "no", "Read the table again."
@@ -76,7 +76,7 @@ module ReferenceDocs =
 
     let private cell (text: string) = text.Replace("|", "\\|")
 
-    let private note =
+    let private generatedNotice =
         "<!-- Made by tests/Regatta.Node.Tests (REGATTA_WRITE_DOCS=1 dotnet run --project tests/Regatta.Node.Tests): do not edit. -->"
 
     let private section (lines: StringBuilder) (rows: Row list) (call: string) =
@@ -91,7 +91,7 @@ module ReferenceDocs =
         let source = File.ReadAllLines(Path.Combine(__SOURCE_DIRECTORY__, "../../../src/Regatta.Server/ErrorKind.cs"))
 
         [ for kind in Enum.GetValues<ErrorKind>() do
-              let general = ServerError(kind, "").General
+              let general = ServerError(kind, "").GeneralKind
 
               if kind <> general then
                   let line = source |> Array.findIndex (fun text -> text.StartsWith $"    {kind} =")
@@ -101,7 +101,7 @@ module ReferenceDocs =
     let apiErrors () =
         let lines = StringBuilder()
         let add (text: string) = lines.Append(text).Append('\n') |> ignore
-        add note
+        add generatedNotice
         add ""
         add "# Calls, status codes and limits"
         add ""
@@ -114,7 +114,7 @@ module ReferenceDocs =
         add "| Status | Meaning | Was the write applied? | What to do |"
         add "|---|---|---|---|"
 
-        for codes, meaning, isApplied, advice in meanings do
+        for codes, meaning, isApplied, advice in statusMeanings do
             add $"| {codes} | {meaning} | {isApplied} | {advice} |"
 
         add ""
@@ -178,14 +178,14 @@ module ReferenceDocs =
         add "| In Go Regatta | In Regatta |"
         add "|---|---|"
 
-        for there, here in quirks do
-            add $"| {cell there} | {cell here} |"
+        for inGo, inRegatta in quirks do
+            add $"| {cell inGo} | {cell inRegatta} |"
 
         add ""
         add "Regatta keeps the following behaviour because it is visible to clients:"
         add ""
 
-        for habit in kept do
+        for habit in keptQuirks do
             add $"* {habit}"
 
         lines.ToString()
@@ -193,7 +193,7 @@ module ReferenceDocs =
     let options () =
         let lines = StringBuilder()
         let add (text: string) = lines.Append(text).Append('\n') |> ignore
-        add note
+        add generatedNotice
         add ""
         add "# Node options"
         add ""

@@ -21,7 +21,7 @@ let private applied (settings: (string * string) list) =
     | options -> options
 
 let private find (name: string) = OptionCatalog.All |> Seq.find (fun option -> option.Name = name)
-let private value (name: string) (options: NodeOptions) = (find name).Text options
+let private value (name: string) (options: NodeOptions) = (find name).FormatValue options
 
 let private set (option: OptionDefinition) (text: string) =
     match option.TrySet(NodeOptions(), text) with
@@ -170,7 +170,7 @@ let tests =
           yield
               test "every default can be parsed" {
                   for option in OptionCatalog.All do
-                      Expect.equal (option.Text(setOrFail option option.Default)) option.Default option.Name
+                      Expect.equal (option.FormatValue(setOrFail option option.Default)) option.Default option.Name
               }
 
           yield
@@ -219,7 +219,7 @@ let tests =
 
                       for other in OptionCatalog.All do
                           if other.Name <> option.Name then
-                              Expect.equal (other.Text changed) other.Default $"{other.Name} after {option.Name} was set"
+                              Expect.equal (other.FormatValue changed) other.Default $"{other.Name} after {option.Name} was set"
               }
 
           yield
@@ -277,10 +277,10 @@ let tests =
           yield
               test "secrets are masked wherever settings are shown, and in errors" {
                   let options = applied [ "tables.token", "very secret" ]
-                  let shown = OptionCatalog.Effective options |> Seq.map (fun pair -> pair.Key, pair.Value) |> Map.ofSeq
-                  Expect.equal shown["tables.token"] "**********" "the token"
-                  Expect.isFalse (shown.Values |> Seq.exists (fun text -> text.Contains "secret")) "no other option shows it"
-                  let empty = OptionCatalog.Effective(applied []) |> Seq.find (fun pair -> pair.Key = "tables.token")
+                  let effective = OptionCatalog.GetEffectiveValues options |> Seq.map (fun pair -> pair.Key, pair.Value) |> Map.ofSeq
+                  Expect.equal effective["tables.token"] "**********" "the token"
+                  Expect.isFalse (effective.Values |> Seq.exists (fun text -> text.Contains "secret")) "no other option shows it"
+                  let empty = OptionCatalog.GetEffectiveValues(applied []) |> Seq.find (fun pair -> pair.Key = "tables.token")
                   Expect.equal empty.Value "" "no token is no secret"
               }
 
@@ -298,8 +298,8 @@ let tests =
                   (fun _ -> Seq.empty)
                   (fun milliseconds ->
                       let span = TimeSpan.FromMilliseconds(float milliseconds)
-                      let read, back, _ = DurationText.TryParse(DurationText.Format span)
-                      Expect.equal (read, back) (true, span) "read back")
+                      let read, parsed, _ = DurationText.TryParse(DurationText.Format span)
+                      Expect.equal (read, parsed) (true, span) "read back")
 
           yield
               Property.test "no text makes an option throw" 1000 anyText (fun _ -> Seq.empty) (fun text ->

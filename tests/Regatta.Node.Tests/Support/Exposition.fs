@@ -97,7 +97,7 @@ let private checkHistogram family =
         refuse $"{family.Name}: a histogram without buckets"
 
     for series, buckets in named "_bucket" |> List.groupBy others do
-        let one suffix =
+        let single suffix =
             match named suffix |> List.filter (fun sample -> sample.Labels = series) with
             | [ sample ] -> sample.Value
             | _ -> refuse $"{family.Name}: not one {suffix} of %A{series}"
@@ -107,8 +107,8 @@ let private checkHistogram family =
         if List.last bounds <> Double.PositiveInfinity then refuse $"{family.Name}: no bucket +Inf"
         let counts = buckets |> List.map _.Value
         if List.sort counts <> counts then refuse $"{family.Name}: buckets are not cumulative"
-        if one "_count" <> List.last counts then refuse $"{family.Name}: the count is not that of +Inf"
-        if one "_sum" < 0.0 then refuse $"{family.Name}: a negative sum"
+        if single "_count" <> List.last counts then refuse $"{family.Name}: the count is not that of +Inf"
+        if single "_sum" < 0.0 then refuse $"{family.Name}: a negative sum"
 
 let private suffixes family =
     match family.Type with

@@ -47,35 +47,37 @@ let directUntil deadline =
     let context = DirectCall(deadline, CancellationToken.None)
     context.GetHttpContext().Request.Headers.Authorization <- StringValues "bearer none"
 
-    let port = ClientConnections(ConnectionLimits(10, 1L <<< 30, 10, 1L <<< 20), TimeProvider.System, NullLogger<_>.Instance)
+    let port = ClientConnections(ListenerLimits(10, 1L <<< 30, 10, 1L <<< 20), TimeProvider.System, NullLogger<_>.Instance)
     let connection = ClientConnection(port, new Microsoft.AspNetCore.Connections.DefaultConnectionContext())
-    let memory = CallMemory(connection, context.GetHttpContext(), IO.Pipelines.PipeReader.Create IO.Stream.Null)
+    let memory = CallMemoryTracker(connection, context.GetHttpContext(), IO.Pipelines.PipeReader.Create IO.Stream.Null)
     context.GetHttpContext().Features.Set<Microsoft.AspNetCore.Http.Features.IRequestBodyPipeFeature> memory
-    let statistics = CallStatistics(new Diagnostics.Metrics.Meter "Test")
-    GrpcCall(Port(CallGuard(statistics, NullLogger<CallGuard>.Instance), Func<_, _> V1Errors.StatusOf), context) |> ignore
+    let statistics = GrpcCallMetrics(new Diagnostics.Metrics.Meter "Test")
+
+    IncomingGrpcCall(PortCallPolicy(CallGuard(statistics, NullLogger<CallGuard>.Instance), Func<_, _> V1Errors.StatusOf), context)
+    |> ignore
 
     context
 
 let direct () = directUntil DateTime.MaxValue
 
-type Hashing = int64 -> int64 -> CancellationToken -> Task<NodeHashes>
+type HashHandler = int64 -> int64 -> CancellationToken -> Task<ReplicaHashes>
 
 /// Three fake nodes with configurable answers.
-type ThreeNodes(hash: Hashing, chain: Hashing, move: int64 -> CancellationToken -> Task<ServerError | null>) =
-    interface ISiteCalls with
-        member _.RevisionAtAsync(_, _, _, _) = raise (NotSupportedException())
+type ThreeNodes(hash: HashHandler, chain: HashHandler, move: int64 -> CancellationToken -> Task<ServerError | null>) =
+    interface INodeAdminClient with
+        member _.GetRevisionAtAsync(_, _, _, _) = raise (NotSupportedException())
         member _.Members = ImmutableArray.Create(1L, 2L, 3L)
         member _.HashAsync(node, _, revision, deadline) = hash node revision deadline
-        member _.ChainAsync(node, _, revision, deadline) = chain node revision deadline
+        member _.GetChainHashAsync(node, _, revision, deadline) = chain node revision deadline
         member _.MoveLeaderAsync(_, node, deadline) = move node deadline
         member _.DescribeAsync(_, _) = failtest "not asked for"
-        member _.MostTablesAsync(_, _) = failtest "not asked for"
+        member _.GetMaxTablesAsync(_, _) = failtest "not asked for"
 
-let serviceOf (site: ISiteCalls) (node: RunningNode) =
-    node.PartWith<SiteService>(node.PartWith<TableMaintenance>(site, TableComparison(site, TimeProvider.System)))
+let serviceOf (site: INodeAdminClient) (node: RunningNode) =
+    node.CreateService<SiteService>(node.CreateService<TableMaintenance>(site, ReplicaHashComparison(site, TimeProvider.System)))
 
 let noMove _ _ : Task<ServerError | null> = failtest "not asked for"
-let noHash _ _ _ : Task<NodeHashes> = failtest "not asked for"
+let noHash _ _ _ : Task<ReplicaHashes> = failtest "not asked for"
 let service hash move = serviceOf (ThreeNodes(hash, noHash, move))
 let hashing hash chain = serviceOf (ThreeNodes(hash, chain, noMove))
 let content (number: int64) = Nullable(TableHash(UInt128.op_Implicit (uint64 number)))
@@ -83,7 +85,7 @@ let chain (number: int64) = ChainHash(UInt128.op_Implicit (uint64 number))
 
 let untilCancelled (token: CancellationToken) =
     task {
-        let gone = TaskCompletionSource()
-        use _ = token.Register(fun () -> gone.TrySetCanceled token |> ignore)
-        do! gone.Task
+        let cancelled = TaskCompletionSource()
+        use _ = token.Register(fun () -> cancelled.TrySetCanceled token |> ignore)
+        do! cancelled.Task
     }

@@ -57,20 +57,20 @@ module private Endless =
             member _.Revision = inner.Revision
             member _.Epoch = inner.Epoch
             member _.Get(key, withValue) = inner.Get(key, withValue)
-            member _.ReadChain revision = inner.ReadChain revision
+            member _.ReadChainHash revision = inner.ReadChainHash revision
             member _.OpenChanges(from, parts) = inner.OpenChanges(from, parts)
-            member _.Times = inner.Times
+            member _.RevisionTimes = inner.RevisionTimes
             member _.OpenView() = view (inner.OpenView()) }
 
-    let moment (opening: ValueTask<ExactView | null>) : Task<ExactView | null> =
+    let wrapOpening (opening: ValueTask<ViewWithChainHash | null>) : Task<ViewWithChainHash | null> =
         task {
             let! opened = opening
-            let shown (real: ExactView) : ExactView | null = new ExactView(view real.View, real.Chain)
+            let wrap (real: ViewWithChainHash) : ViewWithChainHash | null = new ViewWithChainHash(view real.View, real.Chain)
 
             return
                 match opened with
                 | null -> null
-                | real -> shown real
+                | real -> wrap real
         }
 
 module private Closed =
@@ -79,23 +79,23 @@ module private Closed =
             member _.Revision = inner.Revision
             member _.Epoch = inner.Epoch
             member _.Get(key, withValue) = inner.Get(key, withValue)
-            member _.ReadChain revision = inner.ReadChain revision
+            member _.ReadChainHash revision = inner.ReadChainHash revision
             member _.OpenChanges(from, parts) = inner.OpenChanges(from, parts)
-            member _.Times = inner.Times
-            member _.OpenPast _ = raise (TableClosedException "the table")
+            member _.RevisionTimes = inner.RevisionTimes
+            member _.OpenViewAt _ = raise (TableClosedException "the table")
             member _.OpenView() = raise (TableClosedException "the table") }
 
 /// A real group with a changed behaviour.
 type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
-    let mutable withheld = false
+    let mutable isUnavailable = false
     let mutable closed = false
-    let turns = ref -1
+    let failureIndex = ref -1
 
     let untilCancelled (token: CancellationToken) =
         task {
-            let gone = TaskCompletionSource()
-            use _ = token.Register(fun () -> gone.TrySetResult() |> ignore)
-            do! gone.Task
+            let cancelled = TaskCompletionSource()
+            use _ = token.Register(fun () -> cancelled.TrySetResult() |> ignore)
+            do! cancelled.Task
         }
 
     interface ITableGroup with
@@ -115,17 +115,17 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | _ -> inner.LeaderNodeId
 
         member _.Fault = inner.Fault
-        member _.Withheld = if withheld then "a test withholds it" else inner.Withheld
+        member _.UnavailableReason = if isUnavailable then "a test withholds it" else inner.UnavailableReason
         member _.Status = inner.Status
         member _.WaitForRevisionAsync(revision, token) = inner.WaitForRevisionAsync(revision, token)
         member _.WaitForCompactionAsync(revision, token) = inner.WaitForCompactionAsync(revision, token)
         member _.DisposeAsync() = inner.DisposeAsync()
-        member _.LastQuorumContactAsync token = inner.LastQuorumContactAsync token
+        member _.GetLastQuorumContactAsync token = inner.GetLastQuorumContactAsync token
 
         member _.OpenViewAsync(revision, token) =
             match behaviour () with
-            | RunsAhead -> ValueTask<ExactView | null>(null: ExactView | null)
-            | Endless -> ValueTask<ExactView | null>(Endless.moment (inner.OpenViewAsync(revision, token)))
+            | RunsAhead -> ValueTask<ViewWithChainHash | null>(null: ViewWithChainHash | null)
+            | Endless -> ValueTask<ViewWithChainHash | null>(Endless.wrapOpening (inner.OpenViewAsync(revision, token)))
             | _ -> inner.OpenViewAsync(revision, token)
 
         member _.MoveLeaderAsync(nodeId, token) =
@@ -154,7 +154,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
             | RunsAhead
             | Endless -> inner.ProposeAsync(command, token)
             | FailsInTurn(failures, _) ->
-                match (if command :? TxnCommand then List.tryItem (Interlocked.Increment &turns.contents) failures else None) with
+                match (if command :? TxnCommand then List.tryItem (Interlocked.Increment &failureIndex.contents) failures else None) with
                 | Some failure when failure <> GroupFailure.None -> ValueTask<ProposalOutcome>(ProposalOutcome.Failed(failure, "a test"))
                 | _ -> inner.ProposeAsync(command, token)
             | ClosedAfterWrite ->
@@ -169,7 +169,7 @@ type FaultyGroup(inner: ITableGroup, behaviour: unit -> Behaviour) =
                 ValueTask<ProposalOutcome>(
                     task {
                         let! outcome = inner.ProposeAsync(command, token)
-                        withheld <- true
+                        isUnavailable <- true
                         return if isKnown then outcome else ProposalOutcome.Failed(GroupFailure.Unknown, "the leader has changed")
                     }
                 )
@@ -221,14 +221,14 @@ type FaultyHost(inner: IGroupHost) =
     /// The table's group cannot be started, as if its files were damaged.
     member _.Damage(table: string, reason: string) = damaged[table] <- reason
     /// Starting the table's group waits until it is given up, as for another node that is away.
-    member val Waits: string option = None with get, set
+    member val BlockedTable: string option = None with get, set
     member val HasLostDisk = false with get, set
     /// Completes when one waits so.
-    member val HasToWait = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
+    member val StartBlocked = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
     /// The disk fails when the table's group is to be started, and one waits.
-    member val Fails: string option = None with get, set
+    member val FailingTable: string option = None with get, set
     /// The failure is reported, and ends the existing groups.
-    member val FailsAsAWhole = false with get, set
+    member val FailsWholeNode = false with get, set
     member _.Repair(table: string) = damaged.TryRemove table |> ignore
     /// Dropping a group deletes nothing, as if the node had been killed before it could.
     member val KeepOnDrop = false with get, set
@@ -238,7 +238,7 @@ type FaultyHost(inner: IGroupHost) =
     /// The tables' files are damaged on the disk, so that none can be given to followers.
     member val FilesDamaged = false with get, set
     /// How often files were asked for.
-    member val FilesAsked = 0 with get, set
+    member val FileRequestCount = 0 with get, set
 
     interface IGroupHost with
         member _.Pins = inner.Pins
@@ -248,38 +248,44 @@ type FaultyHost(inner: IGroupHost) =
         member _.Membership = inner.Membership
         member _.Purges = inner.Purges
         member _.Repairs = inner.Repairs
-        member _.OnDisk = inner.OnDisk
-        member _.HasUsableState(groupId, withWholeLog) = inner.HasUsableState(groupId, withWholeLog)
-        member host.MustFetch _ = host.HasLostDisk
+        member _.GroupsOnDisk = inner.GroupsOnDisk
+        member _.CanServeLocalCopy(groupId, withWholeLog) = inner.CanServeLocalCopy(groupId, withWholeLog)
+        member host.MustFetchBeforeStart _ = host.HasLostDisk
         member _.Disks = inner.Disks
         member _.DiskShortage = inner.DiskShortage
-        member _.LogBusyTime = inner.LogBusyTime
+        member _.CurrentLogPassDuration = inner.CurrentLogPassDuration
         member _.IsLogSlow = inner.IsLogSlow
-        member _.ApplyBusyTime groupId = inner.ApplyBusyTime groupId
-        member _.Replaced = inner.Replaced
-        member _.StageAsync(groupId, far, least, copied, token) = inner.StageAsync(groupId, far, least, copied, token)
-        member _.StageSmallerAsync(groupId, far, least, token) = inner.StageSmallerAsync(groupId, far, least, token)
-        member _.DiskRefusal(groupId, command) = inner.DiskRefusal(groupId, command)
-        member _.OpenReplaced(replaced, table) = inner.OpenReplaced(replaced, &table)
-        member _.BuildAsync(incarnation, revision, epoch, pages, token) = inner.BuildAsync(incarnation, revision, epoch, pages, token)
-        member _.CopyAsync(groupId, leastRevision, token) = inner.CopyAsync(groupId, leastRevision, token)
+        member _.GetCurrentApplyDuration groupId = inner.GetCurrentApplyDuration groupId
+        member _.ReplacedCopies = inner.ReplacedCopies
 
-        member host.ServeFilesAsync(asker, groupId, call, request, token) =
-            host.FilesAsked <- host.FilesAsked + 1
+        member _.StageRemoteSnapshotAsync(groupId, remote, minRevision, copied, token) =
+            inner.StageRemoteSnapshotAsync(groupId, remote, minRevision, copied, token)
+
+        member _.StageCompactedAsync(groupId, remote, minRevision, token) = inner.StageCompactedAsync(groupId, remote, minRevision, token)
+        member _.GetDiskRefusal(groupId, command) = inner.GetDiskRefusal(groupId, command)
+        member _.OpenReplacedCopy(replaced, table) = inner.OpenReplacedCopy(replaced, &table)
+
+        member _.BuildSnapshotAsync(incarnation, revision, epoch, pages, token) =
+            inner.BuildSnapshotAsync(incarnation, revision, epoch, pages, token)
+
+        member _.CheckpointTableAsync(groupId, minRevision, token) = inner.CheckpointTableAsync(groupId, minRevision, token)
+
+        member host.ServeSnapshotAsync(requester, groupId, call, request, token) =
+            host.FileRequestCount <- host.FileRequestCount + 1
             if host.FilesDamaged then raise (StorageCorruptionException "000001.sst is shorter than it was")
-            inner.ServeFilesAsync(asker, groupId, call, request, token)
+            inner.ServeSnapshotAsync(requester, groupId, call, request, token)
 
-        member _.Failure = Task.WhenAny(inner.Failure, failure.Task).Unwrap()
+        member _.FatalFailure = Task.WhenAny(inner.FatalFailure, failure.Task).Unwrap()
         member host.DisposeAsync() = ValueTask(Task.WhenAll(inner.DisposeAsync().AsTask(), host.Closing))
 
         member host.StartAsync(spec, token) =
             match damaged.TryGetValue spec.Name with
-            | _ when host.Fails = Some spec.Name ->
+            | _ when host.FailingTable = Some spec.Name ->
                 ValueTask<ITableGroup>(
                     task {
-                        do! host.HasToWait.Task
+                        do! host.StartBlocked.Task
 
-                        if host.FailsAsAWhole then
+                        if host.FailsWholeNode then
                             host.Fail "the disk is gone"
 
                             for group in groups.Values do
@@ -288,10 +294,10 @@ type FaultyHost(inner: IGroupHost) =
                         return! Task.FromException<ITableGroup>(IO.IOException "Input/output error")
                     }
                 )
-            | _ when host.Waits = Some spec.Name ->
+            | _ when host.BlockedTable = Some spec.Name ->
                 ValueTask<ITableGroup>(
                     task {
-                        host.HasToWait.TrySetResult() |> ignore
+                        host.StartBlocked.TrySetResult() |> ignore
                         do! Task.Delay(Timeout.InfiniteTimeSpan, TimeProvider.System, token)
                         return! inner.StartAsync(spec, token)
                     }

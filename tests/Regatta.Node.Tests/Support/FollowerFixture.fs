@@ -31,7 +31,7 @@ module Followers =
     let portOf (leader: RunningNode) = leader.Node.ReplicationAddress |> Option.ofObj |> Option.map _.Port
 
     /// The following of a table, or of the catalogue, as the node sees it.
-    let following (node: RunningNode) (table: string) =
+    let replicationStatus (node: RunningNode) (table: string) =
         task {
             let! reply = node.Clients.Site.FollowingAsync(FollowingRequest())
             Expect.isTrue reply.IsFollower "a follower site"
@@ -39,12 +39,12 @@ module Followers =
         }
 
     /// Repeats a request until it succeeds. The test's time limit ends it otherwise.
-    let rec until (ask: unit -> Task<'answer option>) : Task<'answer> =
+    let rec until (poll: unit -> Task<'answer option>) : Task<'answer> =
         task {
             let mutable answer = None
 
             while Option.isNone answer do
-                let! next = ask ()
+                let! next = poll ()
                 answer <- next
                 // Asking costs the nodes something, too.
                 if next.IsNone then do! Task.Delay(TimeSpan.FromMilliseconds 5.0, TimeProvider.System)
@@ -55,8 +55,8 @@ module Followers =
     let untilState (node: RunningNode) table state =
         until (fun () ->
             task {
-                let! row = following node table
-                return row |> Option.filter (fun following -> following.State = state)
+                let! row = replicationStatus node table
+                return row |> Option.filter (fun replicationStatus -> replicationStatus.State = state)
             })
 
     /// Reads a key as soon as the follower has the table at that revision.
@@ -79,7 +79,7 @@ module Followers =
             })
 
     /// Waits until the leader site has compacted the changes up to a revision, which a timer does.
-    let keepsFrom (leader: RunningNode) revision =
+    let waitForCompaction (leader: RunningNode) revision =
         until (fun () ->
             task {
                 let! status = leader.Clients.Cluster.StatusAsync(StatusRequest())
@@ -96,12 +96,12 @@ module Followers =
     /// A single-node leader site with the table `t`, a single-node follower site, and the link between them.
     let using (leaderSettings: (string * string) list) (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
         task {
-            use home = new Scratch()
-            use away = new Scratch()
+            use leaderDir = new Scratch()
+            use followerDir = new Scratch()
             use relay = new Relay()
-            use! leader = Nodes.start home.Path ([ "tables.names", "t" ] @ leaderSettings)
-            relay.LeadTo(portOf leader)
-            use! follower = start away.Path relay.Address []
+            use! leader = Nodes.start leaderDir.Path ([ "tables.names", "t" ] @ leaderSettings)
+            relay.ForwardTo(portOf leader)
+            use! follower = start followerDir.Path relay.Address []
             let! _ = read follower "t" "none" 0UL
             do! body leader relay follower
         }

@@ -28,27 +28,27 @@ type GoTable(id: uint64) =
 
     /// `None`: the one key.
     let keysOf (key: byte array) (rangeEnd: byte array option) =
-        let isMeant other =
+        let isInRange other =
             match rangeEnd with
             | None -> compare other key = 0
             | Some [| 0uy |] -> compare other key >= 0
             | Some rangeEnd -> compare other key >= 0 && compare other rangeEnd < 0
 
-        rows.Keys |> Seq.filter isMeant |> Seq.toArray
+        rows.Keys |> Seq.filter isInRange |> Seq.toArray
 
     let unlessEmpty (rangeEnd: ByteString) = if rangeEnd.IsEmpty then None else Some(rangeEnd.ToByteArray())
     let put (pair: KeyValue) = rows[pair.Key.ToByteArray()] <- pair.Value.ToByteArray()
 
     let delete key rangeEnd =
-        let gone = keysOf key rangeEnd
+        let deleted = keysOf key rangeEnd
 
-        for key in gone do
+        for key in deleted do
             rows.Remove key |> ignore
 
-        gone.Length
+        deleted.Length
 
     /// The stored value is on the left; what is not there fulfils nothing.
-    let holds (condition: Compare) =
+    let evaluate (condition: Compare) =
         let value key =
             let relation = compare rows[key] (condition.Value.ToByteArray())
 
@@ -88,7 +88,7 @@ type GoTable(id: uint64) =
             0, true, []
         | Command.Types.CommandType.DeleteBatch -> command.Batch |> Seq.sumBy (fun pair -> delete (pair.Key.ToByteArray()) None), true, []
         | Command.Types.CommandType.Txn ->
-            let succeeded = command.Txn.Compare |> Seq.forall holds
+            let succeeded = command.Txn.Compare |> Seq.forall evaluate
             let branch = if succeeded then command.Txn.Success else command.Txn.Failure
             0, succeeded, [ for operation in branch -> perform operation ]
         | _ -> 0, true, []
@@ -120,18 +120,18 @@ type GoTable(id: uint64) =
     member _.Skip(count: int) = lock gate (fun () -> applied <- applied + uint64 count)
 
     /// The first number that can still be had.
-    member _.First
+    member _.FirstIndex
         with get () = lock gate (fun () -> first)
         and set value = lock gate (fun () -> first <- value)
 
-    member _.Entries(wanted: uint64, last: uint64) =
+    member _.Entries(fromIndex: uint64, last: uint64) =
         lock gate (fun () ->
             [ for entry in log do
-                  if entry.Key >= wanted && entry.Key <= last then entry ])
+                  if entry.Key >= fromIndex && entry.Key <= last then entry ])
 
 /// How a stream continues after a message.
-type Onwards =
-    | Goes
+type StreamAction =
+    | Continues
     /// Ends successfully, without the message that marks the end.
     | Stops
     /// Ends with a status of the network.
@@ -141,9 +141,9 @@ type Onwards =
 type GoState() =
     let tables = SortedDictionary<string, GoTable>(StringComparer.Ordinal)
     let mutable lastId = 10_000UL
-    member val Behind = false with get, set
-    member val Onwards: unit -> Onwards = (fun () -> Goes) with get, set
-    member val PerMessage = 3 with get, set
+    member val IsLagging = false with get, set
+    member val StreamAction: unit -> StreamAction = (fun () -> Continues) with get, set
+    member val CommandsPerMessage = 3 with get, set
     /// The error of a write that was applied anyway.
     member val WriteStatus: Status option = None with get, set
     /// Streams wait for it before they carry anything.
@@ -184,8 +184,8 @@ type GoLog(state: GoState) =
     override _.Replicate(request, responses, context) =
         task {
             if request.LeaderIndex = 0UL then
-                let sentence = "invalid leaderIndex: leaderIndex must be greater than 0"
-                raise (RpcException(Status(StatusCode.InvalidArgument, sentence)))
+                let message = "invalid leaderIndex: leaderIndex must be greater than 0"
+                raise (RpcException(Status(StatusCode.InvalidArgument, message)))
 
             do! state.Gate.WaitAsync context.CancellationToken
             state.BeforeChanges()
@@ -197,25 +197,25 @@ type GoLog(state: GoState) =
 
             let refuse error = responses.WriteAsync(ReplicateResponse(ErrorResponse = ReplicateErrResponse(Error = error)))
 
-            if state.Behind || applied + 1UL < request.LeaderIndex then
+            if state.IsLagging || applied + 1UL < request.LeaderIndex then
                 do! refuse ReplicateError.LeaderBehind
-            elif request.LeaderIndex < table.First then
+            elif request.LeaderIndex < table.FirstIndex then
                 do! refuse ReplicateError.UseSnapshot
             else
-                let mutable onwards = Goes
+                let mutable action = Continues
 
-                for batch in table.Entries(request.LeaderIndex, applied) |> List.chunkBySize state.PerMessage do
-                    if onwards = Goes then
+                for batch in table.Entries(request.LeaderIndex, applied) |> List.chunkBySize state.CommandsPerMessage do
+                    if action = Continues then
                         let commands = ReplicateCommandsResponse()
 
                         for entry in batch do
                             commands.Commands.Add(ReplicateCommand(LeaderIndex = entry.Key, Command = entry.Value))
 
                         do! responses.WriteAsync(ReplicateResponse(CommandsResponse = commands, LeaderIndex = applied))
-                        onwards <- state.Onwards()
+                        action <- state.StreamAction()
 
-                match onwards with
-                | Goes -> do! responses.WriteAsync(ReplicateResponse(LeaderIndex = table.Applied))
+                match action with
+                | Continues -> do! responses.WriteAsync(ReplicateResponse(LeaderIndex = table.Applied))
                 | Stops -> ()
                 | Breaks -> raise (RpcException(Status(StatusCode.Unavailable, "transport is closing")))
         }

@@ -13,16 +13,16 @@ open Regatta.Testing
 
 type private Kind = Command.Types.CommandType
 
-let often = [ "replication.poll-interval", "10ms"; "replication.reconcile-interval", "20ms" ]
+let fastPolling = [ "replication.poll-interval", "10ms"; "replication.reconcile-interval", "20ms" ]
 
 /// A leader site with the table `t`, the way to it, and a directory for a follower.
 let withLeader (body: GoLeader -> Relay -> Scratch -> Task<unit>) =
     task {
-        use away = new Scratch()
+        use followerDir = new Scratch()
         use relay = new Relay()
         use! leader = GoLeader.Start()
-        relay.LeadTo(Some leader.Port)
-        do! body leader relay away
+        relay.ForwardTo(Some leader.Port)
+        do! body leader relay followerDir
     }
 
 let ready (node: RunningNode) =
@@ -33,10 +33,10 @@ let ready (node: RunningNode) =
         })
 
 let using (body: GoLeader -> GoTable -> Relay -> RunningNode -> Task<unit>) =
-    withLeader (fun leader relay away ->
+    withLeader (fun leader relay followerDir ->
         task {
             let table = leader.State.Add "t"
-            use! follower = start away.Path relay.Address often
+            use! follower = start followerDir.Path relay.Address fastPolling
             do! ready follower
             do! body leader table relay follower
         })
@@ -45,7 +45,7 @@ let private pair (key: string) (value: string) = KeyValue(Key = Bytes.text key, 
 let put (table: GoTable) key value = table.Append(Command(Type = Kind.Put, Kv = pair key value)) |> fst
 
 /// A command of any kind, on the keys `k0` to `k9`.
-let anyCommand (draw: Random) =
+let randomCommand (draw: Random) =
     let key () = Bytes.text $"k{draw.Next 10}"
     let anyPair () = KeyValue(Key = key (), Value = Bytes.text (String('v', draw.Next 20)))
 
@@ -119,5 +119,5 @@ let untilEqual (node: RunningNode) (name: string) (table: GoTable) =
                 return None
         })
 
-let said (node: RunningNode) (part: string) =
+let countLogs (node: RunningNode) (part: string) =
     node.Loggers.AtLeast LogLevel.Information |> Array.filter (fun entry -> entry.Message.Contains part) |> Array.length

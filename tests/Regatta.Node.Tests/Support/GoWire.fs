@@ -25,7 +25,7 @@ type Leader =
       Compact: string -> Task }
 
 let private text (value: string) = ByteString.CopyFromUtf8 value
-let private soon () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
+let private withDeadline () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
 
 let readAll (call: AsyncServerStreamingCall<'message>) =
     task {
@@ -66,7 +66,7 @@ let encode (commands: Command seq) =
           SnapshotChunk(Data = ByteString.CopyFrom chunk, Len = uint64 chunk.Length) ]
 
 let replicate (port: CallInvoker) (table: string) (next: uint64) =
-    readAll (Log.LogClient(port).Replicate(ReplicateRequest(Table = text table, LeaderIndex = next, Follow = true), soon ()))
+    readAll (Log.LogClient(port).Replicate(ReplicateRequest(Table = text table, LeaderIndex = next, Follow = true), withDeadline ()))
 
 let private failure (call: Task) =
     task {
@@ -79,7 +79,9 @@ let private failure (call: Task) =
 
 let private put (leader: Leader) table key =
     task {
-        let! reply = KV.KVClient(leader.Port).PutAsync(PutRequest(Table = text table, Key = text key, Value = text "v"), soon ())
+        let! reply =
+            KV.KVClient(leader.Port).PutAsync(PutRequest(Table = text table, Key = text key, Value = text "v"), withDeadline ())
+
         return reply.Header
     }
 
@@ -113,7 +115,7 @@ let private log (leader: Leader) =
 
 let private snapshots (leader: Leader) =
     task {
-        let snapshot table = readAll (Snapshot.SnapshotClient(leader.Port).Stream(SnapshotRequest(Table = text table), soon ()))
+        let snapshot table = readAll (Snapshot.SnapshotClient(leader.Port).Stream(SnapshotRequest(Table = text table), withDeadline ()))
         do! leader.Create "snapshot"
         let! _ = put leader "snapshot" "b"
         let! written = put leader "snapshot" "a"
@@ -130,7 +132,9 @@ let private snapshots (leader: Leader) =
 
 let private shards (leader: Leader) =
     task {
-        let read () = KV.KVClient(leader.Port).RangeAsync(RangeRequest(Table = text "again", Key = text "a", CountOnly = true), soon ())
+        let read () =
+            KV.KVClient(leader.Port).RangeAsync(RangeRequest(Table = text "again", Key = text "a", CountOnly = true), withDeadline ())
+
         do! leader.Create "again"
         let! written = put leader "again" "a"
         let! before = read ()
@@ -142,10 +146,10 @@ let private shards (leader: Leader) =
         let! rewritten = put leader "again" "b"
         Expect.isGreaterThan rewritten.ShardId written.ShardId "a table that is created again has a higher shard"
         Expect.isLessThan rewritten.Revision 10UL "and begins its revisions again"
-        let! listed = Metadata.MetadataClient(leader.Port).GetAsync(MetadataRequest(), soon ())
+        let! listed = Metadata.MetadataClient(leader.Port).GetAsync(MetadataRequest(), withDeadline ())
         Expect.contains listed.Tables (Table(Name = "again")) "the list has only names"
         Expect.isTrue listed.HistoryId.IsEmpty "and no history id"
-        let! gossip, _ = failure (Metadata.MetadataClient(leader.Port).MeetAsync(Meeting(), soon ())).ResponseAsync
+        let! gossip, _ = failure (Metadata.MetadataClient(leader.Port).MeetAsync(Meeting(), withDeadline ())).ResponseAsync
         Expect.equal gossip StatusCode.Unimplemented "our own methods"
     }
 
@@ -155,7 +159,7 @@ let private transactions (leader: Leader) =
             let request = TxnRequest(Table = text "txn")
             request.Compare.Add(Compare(Key = text key, Target = Compare.Types.CompareTarget.Version, Version = 0L))
             request.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = text key, Value = text "w")))
-            KV.KVClient(leader.Port).TxnAsync(request, soon ())
+            KV.KVClient(leader.Port).TxnAsync(request, withDeadline ())
 
         do! leader.Create "txn"
         let! _ = put leader "txn" "a"

@@ -24,10 +24,10 @@ open Regatta.Storage.DataDirectory
 open Regatta.Testing
 
 /// What a node has logged.
-type Logged = { Level: LogLevel; Category: string; Message: string }
+type LogEntry = { Level: LogLevel; Category: string; Message: string }
 
 type RecordingLoggers() =
-    let entries = ConcurrentQueue<Logged>()
+    let entries = ConcurrentQueue<LogEntry>()
     member _.Entries = entries.ToArray()
 
     member _.AtLeast(level: LogLevel) = entries.ToArray() |> Array.filter (fun entry -> entry.Level >= level)
@@ -65,7 +65,7 @@ type Clients(node: RegattaNode) =
         GrpcChannel.ForAddress(
             address.ToString(),
             GrpcChannelOptions(
-                HttpHandler = new Regatta.Protocol.Channels.FormatVersionHeader(Regatta.Core.FormatVersion.Current, sockets),
+                HttpHandler = new Regatta.Protocol.Channels.FormatVersionHeaderHandler(Regatta.Core.FormatVersion.Current, sockets),
                 DisposeHttpClient = true,
                 MaxReceiveMessageSize = 64 * 1024 * 1024,
                 MaxSendMessageSize = 64 * 1024 * 1024,
@@ -109,17 +109,18 @@ module Bytes =
 /// A node in this process with its clients.
 type RunningNode(node: RegattaNode, host: FaultyHost, loggers: RecordingLoggers) =
     let clients = new Clients(node)
-    let served = node.Parts.GetRequiredService<Regatta.Server.Catalogue.ServedTables>()
+    let served = node.Services.GetRequiredService<Regatta.Server.Catalogue.ServedTables>()
     member _.Node = node
     member _.Host = host
     member _.Loggers = loggers
     member _.Clients = clients
     member internal _.Served = served
-    member internal _.Iterations = node.Parts.GetRequiredService<Regatta.Server.Kv.Reads.LocalReads>().Iterations
-    member internal _.Snapshots = node.Parts.GetRequiredService<Regatta.Server.Sites.Feed.TableFeeds>().Snapshots
+    member internal _.Iterations = node.Services.GetRequiredService<Regatta.Server.Kv.Reads.LocalReads>().RangeStreamLimiter
+    member internal _.Snapshots = node.Services.GetRequiredService<Regatta.Server.Sites.Feed.ReplicationSource>().SnapshotLimit
 
     /// A part of the server that is the node's own but for these arguments.
-    member internal _.PartWith<'part>([<ParamArray>] arguments: obj array) = ActivatorUtilities.CreateInstance<'part>(node.Parts, arguments)
+    member internal _.CreateService<'part>([<ParamArray>] arguments: obj array) =
+        ActivatorUtilities.CreateInstance<'part>(node.Services, arguments)
 
     member _.Create(table: string) =
         task {
@@ -187,7 +188,7 @@ module Nodes =
             let opening =
                 OpenGroups(fun directory options loggers time token ->
                     task {
-                        let! inner = GroupHosting.OpenAsync(directory, options, loggers, time, token)
+                        let! inner = GroupHostFactory.OpenAsync(directory, options, loggers, time, token)
                         let faulty = FaultyHost inner
                         prepare faulty
                         host <- Some faulty
@@ -214,9 +215,9 @@ module Nodes =
         }
 
     /// The test's time limit: a hang must become a failure, and nothing that works comes near it.
-    let patience = TimeSpan.FromSeconds 60.0
+    let testTimeout = TimeSpan.FromSeconds 60.0
 
-    let test (name: string) (body: unit -> Task<unit>) = Expecto.Tests.testAsync name { do! Async.AwaitTask(body().WaitAsync(patience)) }
+    let test (name: string) (body: unit -> Task<unit>) = Expecto.Tests.testAsync name { do! Async.AwaitTask(body().WaitAsync(testTimeout)) }
 
 module Status =
     /// The status that a call ends with; OK if it ends well.

@@ -10,17 +10,17 @@ open Regatta.Protocol.V1
 
 /// Nodes that several tests share, because they do not affect each other. Stopped at the end of the run.
 module SharedNodes =
-    let private nodes = Dictionary<Setting, RunningNode * Scratch>()
+    let private nodes = Dictionary<NodeSetup, RunningNode * Scratch>()
 
     // Not the settings' short deadline: it is for the calls under test.
-    let private generous () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
+    let private longDeadline () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 60.0))
 
     let private put (node: RunningNode) (table: string) (key: string) (value: string) =
         let request = PutRequest(Table = Bytes.text table, Key = Bytes.text key, Value = Bytes.text value)
-        node.Clients.Kv.PutAsync(request, generous ()).ResponseAsync
+        node.Clients.Kv.PutAsync(request, longDeadline ()).ResponseAsync
 
     /// The table `t`, and for small limits `big`, which does not fit into one page nor into what a client takes unread.
-    let private fill (setting: Setting) (node: RunningNode) =
+    let private fill (setting: NodeSetup) (node: RunningNode) =
         task {
             for key in [ "a"; "b"; "c" ] do
                 let! _ = put node "t" key key
@@ -33,23 +33,23 @@ module SharedNodes =
         }
 
     /// A timer compacts the changelog, possibly during the writes.
-    let private trimmed (node: RunningNode) =
+    let private waitForCompaction (node: RunningNode) =
         task {
             let mutable oldest = 1UL
 
             while oldest < 3UL do
-                let! status = node.Clients.Cluster.StatusAsync(StatusRequest(), generous ())
+                let! status = node.Clients.Cluster.StatusAsync(StatusRequest(), longDeadline ())
                 oldest <- status.Tables["t"].OldestRevision
         }
 
-    let private prepare (setting: Setting) (node: RunningNode) =
+    let private prepare (setting: NodeSetup) (node: RunningNode) =
         task {
             if setting <> Damaged then do! fill setting node
 
             match setting with
             | Table behaviour -> node.Host.Set("t", behaviour)
             | Catalogue behaviour -> node.Host.Set("catalogue", behaviour)
-            | ShortChangelog -> do! trimmed node
+            | ShortChangelog -> do! waitForCompaction node
             | Dropped ->
                 let table = node.Served.Snapshot.Tables |> Seq.exactlyOne
                 do! (node.Host :> IGroupHost).DropAsync(table.Group.GroupId, CancellationToken.None)
@@ -57,7 +57,7 @@ module SharedNodes =
             | _ -> ()
         }
 
-    let get (setting: Setting) =
+    let get (setting: NodeSetup) =
         task {
             match nodes.TryGetValue setting with
             | true, (node, _) -> return node

@@ -10,8 +10,8 @@ open Regatta.Protocol.V1
 
 /// A stream of watches, as a client has it.
 type Watching(kv: KV.KVClient) =
-    let ending = new CancellationTokenSource()
-    let call = kv.Watch(cancellationToken = ending.Token)
+    let cancellation = new CancellationTokenSource()
+    let call = kv.Watch(cancellationToken = cancellation.Token)
 
     /// Writing fails if the call was already refused; the reader gets the reason.
     member _.Send(request: WatchRequest) : Task =
@@ -49,7 +49,7 @@ type Watching(kv: KV.KVClient) =
         }
 
     /// The messages that come next, up to the one that says that everything up to the revision was sent.
-    member watching.Through(revision: uint64) =
+    member watching.ReadThrough(revision: uint64) =
         task {
             let messages = ResizeArray<WatchResponse>()
             let mutable reached = false
@@ -65,9 +65,9 @@ type Watching(kv: KV.KVClient) =
 
     interface IDisposable with
         member _.Dispose() =
-            ending.Cancel()
+            cancellation.Cancel()
             call.Dispose()
-            ending.Dispose()
+            cancellation.Dispose()
 
 module Watching =
     let all (id: int64) (table: string) (from: uint64) =
@@ -77,9 +77,9 @@ module Watching =
         CreateWatch(WatchId = id, Table = Bytes.text table, Key = Bytes.text key, StartRevision = from)
 
     /// An event in short: its revision, its key, and its value if it has one.
-    let short (event: WatchEvent) =
+    let summary (event: WatchEvent) =
         let kv = event.Kv
         let value = if event.Type = WatchEvent.Types.Type.Put then Some(kv.Value.ToStringUtf8()) else None
         kv.ModRevision, kv.Key.ToStringUtf8(), value
 
-    let shorts (messages: WatchResponse list) = messages |> List.collect (fun message -> message.Events |> Seq.map short |> List.ofSeq)
+    let summaries (messages: WatchResponse list) = messages |> List.collect (fun message -> message.Events |> Seq.map summary |> List.ofSeq)

@@ -18,7 +18,7 @@ let t = Bytes.text "t"
 let withTable settings body = Nodes.using ([ "tables.names", "t" ] @ settings) body
 
 /// A follower's copy of a table, and how far it is.
-type Copy() =
+type FollowerCopy() =
     let rows =
         SortedDictionary<byte array, byte array>(
             Comparer.Create(fun (a: byte array) b -> ReadOnlySpan(a).SequenceCompareTo(ReadOnlySpan b))
@@ -29,14 +29,14 @@ type Copy() =
     let compare (a: byte array) (b: byte array) = ReadOnlySpan(a).SequenceCompareTo(ReadOnlySpan b)
 
     let delete (key: byte array) (rangeEnd: byte array) =
-        let isMeant (other: byte array) =
+        let isInRange (other: byte array) =
             match rangeEnd with
             | [||] -> compare other key = 0
             | [| 0uy |] -> compare other key >= 0
             | _ -> compare other key >= 0 && compare other rangeEnd < 0
 
-        for gone in rows.Keys |> Seq.filter isMeant |> Seq.toArray do
-            rows.Remove gone |> ignore
+        for deletedKey in rows.Keys |> Seq.filter isInRange |> Seq.toArray do
+            rows.Remove deletedKey |> ignore
 
     /// What a snapshot holds: every key, then the revision. Like Go Regatta, it drops each record that fills a batch.
     member _.Load(records: Command list, ?batchBytes: int) =
@@ -100,7 +100,7 @@ let snapshot (node: RunningNode) =
 
 let from (revision: uint64) = ReplicateRequest(Table = t, LeaderIndex = revision)
 
-let applyAll (copy: Copy) (messages: ReplicateResponse list) =
+let applyAll (copy: FollowerCopy) (messages: ReplicateResponse list) =
     for message in messages do
         match message.ResponseCase with
         | ReplicateResponse.ResponseOneofCase.CommandsResponse ->

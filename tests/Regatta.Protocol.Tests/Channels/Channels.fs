@@ -22,7 +22,7 @@ let private settings =
     )
 
 /// Takes each connection and closes it at once, as a proxy does whose server is away.
-let private closing (body: Uri -> Task<unit>) =
+let private withClosingServer (body: Uri -> Task<unit>) =
     task {
         use listener = new TcpListener(IPAddress.Loopback, 0)
         listener.Start 512
@@ -47,7 +47,7 @@ let private closing (body: Uri -> Task<unit>) =
     }
 
 /// Keeps the processors busy, so that a thread may be stopped anywhere.
-let private busily (body: unit -> Task<unit>) =
+let private underCpuLoad (body: unit -> Task<unit>) =
     task {
         use stop = new CancellationTokenSource()
         let token = stop.Token
@@ -90,8 +90,8 @@ let tests =
     testList
         "connections"
         [ testCaseTask "that are closed at once, repeatedly, block no call: each call ends, and the next one connects again" (fun () ->
-              closing (fun address ->
-                  busily (fun () ->
+              withClosingServer (fun address ->
+                  underCpuLoad (fun () ->
                       task {
                           let all = [ for _ in 1..8 -> new ChannelSet(ImmutableArray.Create address, settings) ]
 

@@ -22,14 +22,14 @@ let private settings (seconds: float) =
     )
 
 /// Runs `step` before each second, with the client's and the server's socket. Returns the second in which the connection is closed.
-let private closedAt (step: int -> KeepAlive -> Socket * Socket -> unit) =
+let private closedAt (step: int -> DeadConnectionDetector -> Socket * Socket -> unit) =
     use listener = listen ()
     listener.Server.ReceiveBufferSize <- 65_536
     use client = new Socket(SocketType.Stream, ProtocolType.Tcp)
     client.Connect listener.LocalEndpoint
     use server = listener.AcceptSocket()
     let clock = Clock()
-    use keepAlive = new KeepAlive(client, settings 4., clock)
+    use keepAlive = new DeadConnectionDetector(client, settings 4., clock)
 
     [ 1..200 ]
     |> List.find (fun second ->

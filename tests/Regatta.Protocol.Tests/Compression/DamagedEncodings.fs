@@ -48,21 +48,21 @@ let private truncation (encoding: ICompressionProvider) =
     test $"{encoding.EncodingName}: a message that ends early is refused" {
         for message in samples do
             let compressed = encode encoding message
-            let ends = if encoding.EncodingName = "snappy" then chunkEnds compressed else Set.empty
+            let validEnds = if encoding.EncodingName = "snappy" then chunkEnds compressed else Set.empty
             let step = max 1 (compressed.Length / 500)
 
             for length in 1..step .. compressed.Length - 1 do
                 let cut = compressed[.. length - 1]
 
-                if ends.Contains length then
-                    let whole = decode encoding cut
-                    Expect.isTrue (message.AsSpan().StartsWith whole) "a snappy stream that ends between chunks"
+                if validEnds.Contains length then
+                    let decoded = decode encoding cut
+                    Expect.isTrue (message.AsSpan().StartsWith decoded) "a snappy stream that ends between chunks"
                 else
                     expectRefused $"{length} of {compressed.Length} bytes" encoding cut
     }
 
 /// Bits of a header that say nothing about the content: flipping them must not, and does not, make a difference.
-let private isMeaningless (encoding: ICompressionProvider) index bit =
+let private isIgnoredBit (encoding: ICompressionProvider) index bit =
     match encoding.EncodingName with
     | "gzip" -> (index >= 4 && index <= 9) || (index = 3 && bit = 0) // time, extra flags, system; "probably text"
     | "zstd" -> index = 4 && bit = 4 // the unused bit of the frame header descriptor
@@ -87,10 +87,10 @@ let private flips (encoding: ICompressionProvider) =
                     | Decoded same -> Expect.isTrue (same = message) what
                     | Refused status ->
                         Expect.equal status.StatusCode StatusCode.Internal what
-                        Expect.isFalse (isMeaningless encoding index bit) what
+                        Expect.isFalse (isIgnoredBit encoding index bit) what
                         refused <- refused + 1
 
-                    if not (isMeaningless encoding index bit) then tried <- tried + 1
+                    if not (isIgnoredBit encoding index bit) then tried <- tried + 1
 
             if isNoise then
                 // Noise repeats nothing; what remains are the few bits that gzip leaves unused between block and trailer.
@@ -116,17 +116,17 @@ let private noise (encoding: ICompressionProvider) =
     }
 
 /// Counts what is read of a source.
-let private consumedWhile (encoding: ICompressionProvider) (compressed: byte array) (wanted: int) =
+let private bytesConsumed (encoding: ICompressionProvider) (compressed: byte array) (readLength: int) =
     use source = new MemoryStream(compressed)
     use stream = encoding.CreateDecompressionStream source
-    stream.ReadExactly(Array.zeroCreate wanted, 0, wanted)
+    stream.ReadExactly(Array.zeroCreate readLength, 0, readLength)
     source.Position
 
 let private bombs (encoding: ICompressionProvider) =
     test $"{encoding.EncodingName}: a decompression bomb is decoded only as far as it is read" {
         let compressed = encode encoding (Array.zeroCreate (64 <<< 20))
         let before = GC.GetAllocatedBytesForCurrentThread()
-        let consumed = consumedWhile encoding compressed (1 <<< 20)
+        let consumed = bytesConsumed encoding compressed (1 <<< 20)
         let allocated = GC.GetAllocatedBytesForCurrentThread() - before
         Expect.isLessThan allocated (3L <<< 20) "allocated, 1 MiB of it by the test"
         Expect.isLessThan consumed (max 65_536L (int64 compressed.Length / 16L)) "consumed"

@@ -42,7 +42,7 @@ let text (length: int) =
     Encoding.ASCII.GetBytes(builder.ToString(0, length))
 
 /// Gives one byte at a time, as a source may.
-type private Dripping(source: Stream) =
+type private OneByteStream(source: Stream) =
     inherit Stream()
     override _.CanRead = true
     override _.CanSeek = false
@@ -107,7 +107,7 @@ let private mine =
 
                 test "a source that gives one byte at a time makes no difference" {
                     let message = text 150_000
-                    let compressed = new Dripping(new MemoryStream(encode encoding message))
+                    let compressed = new OneByteStream(new MemoryStream(encode encoding message))
                     Expect.isTrue (decodeStream encoding compressed = message) "decoded"
                 }
 
@@ -155,9 +155,9 @@ let tests =
 
           test "gzip messages are compatible with .NET's stream in both directions" {
               let message = text 100_000
-              use theirs = new GZipStream(new MemoryStream(encode gzip message), CompressionMode.Decompress)
+              use reference = new GZipStream(new MemoryStream(encode gzip message), CompressionMode.Decompress)
               use read = new MemoryStream()
-              theirs.CopyTo read
+              reference.CopyTo read
               Expect.isTrue (read.ToArray() = message) "read by GZipStream"
               let written = new MemoryStream()
               using (new GZipStream(written, CompressionLevel.Optimal, true)) (fun stream -> stream.Write(message, 0, message.Length))

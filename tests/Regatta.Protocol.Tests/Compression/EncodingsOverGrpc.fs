@@ -43,7 +43,7 @@ type private Echo() =
         }
 
 /// What a peer's encoder may write that is not an encoding of the message.
-type private Forger(name: string, body: byte array) =
+type private ForgedEncoding(name: string, body: byte array) =
     interface ICompressionProvider with
         member _.EncodingName = name
         member _.CreateDecompressionStream stream = stream
@@ -53,7 +53,7 @@ type private Forger(name: string, body: byte array) =
                 override _.Dispose(disposing) = if disposing then target.Write(body, 0, body.Length) }
 
 /// Passes on to an encoding and counts the bytes that it decoded.
-type private Counting(inner: ICompressionProvider) =
+type private CountingEncoding(inner: ICompressionProvider) =
     let mutable decoded = 0L
     member _.Decoded = Interlocked.Read &decoded
 
@@ -104,7 +104,7 @@ type private Reply = { Status: StatusCode; Detail: string; Encoding: string; Bod
 let private first (name: string) (headers: HttpResponseHeaders) = if headers.Contains name then Seq.head (headers.GetValues name) else ""
 
 /// Sends one compressed frame to KV.Put over plain HTTP/2, so that nothing of the client library comes between.
-let private post (address: string) (encoding: string) (answerIn: string) (compressed: byte array) =
+let private post (address: string) (encoding: string) (replyEncoding: string) (compressed: byte array) =
     task {
         use client = new HttpClient()
         let frame = Array.zeroCreate<byte>(5 + compressed.Length)
@@ -120,7 +120,7 @@ let private post (address: string) (encoding: string) (answerIn: string) (compre
         request.Headers.Add("grpc-encoding", encoding)
         request.Headers.Add("grpc-accept-encoding", "identity,gzip,snappy,zstd")
 
-        if answerIn <> "" then request.Headers.Add("answer-in", answerIn)
+        if replyEncoding <> "" then request.Headers.Add("answer-in", replyEncoding)
 
         use! response = client.SendAsync request
         let! body = response.Content.ReadAsByteArrayAsync()
@@ -143,11 +143,11 @@ let private channel (address: string) (providers: ICompressionProvider seq) =
         GrpcChannelOptions(CompressionProviders = ResizeArray providers, MaxReceiveMessageSize = limit, MaxSendMessageSize = Nullable())
     )
 
-let private put (channel: GrpcChannel) (request: PutRequest) (encoding: string) (answerIn: string) =
+let private put (channel: GrpcChannel) (request: PutRequest) (encoding: string) (replyEncoding: string) =
     task {
         let headers = Metadata()
         headers.Add("grpc-internal-encoding-request", encoding)
-        headers.Add("answer-in", answerIn)
+        headers.Add("answer-in", replyEncoding)
         return! KV.KVClient(channel).PutAsync(request, CallOptions headers)
     }
 
@@ -208,18 +208,18 @@ let private perEncoding (encoding: ICompressionProvider) =
               do!
                   serve MessageEncodings.All (fun address ->
                       task {
-                          let whole = encode encoding (putOf(text 10_000).ToByteArray())
-                          let! reply = post address name "" whole[.. whole.Length / 2]
+                          let encoded = encode encoding (putOf(text 10_000).ToByteArray())
+                          let! reply = post address name "" encoded[.. encoded.Length / 2]
                           Expect.equal reply.Status StatusCode.Internal reply.Detail
                           Expect.stringContains reply.Detail $"not valid {name}" "detail"
                       })
           }
 
           testTask "a damaged reply causes INTERNAL and a message at the client" {
-              let whole = encode encoding (putOf(text 10_000).ToByteArray())
+              let encoded = encode encoding (putOf(text 10_000).ToByteArray())
 
               do!
-                  serve [ Forger(name, whole[.. whole.Length / 2]) ] (fun address ->
+                  serve [ ForgedEncoding(name, encoded[.. encoded.Length / 2]) ] (fun address ->
                       task {
                           use channel = channel address MessageEncodings.All
                           let! status = expectStatus StatusCode.Internal (fun () -> put channel (putOf [||]) "identity" name)
@@ -228,7 +228,7 @@ let private perEncoding (encoding: ICompressionProvider) =
           }
 
           testTask "a request that exceeds the limit when decoded is refused before it is completely decoded" {
-              let counting = Counting encoding
+              let counting = CountingEncoding encoding
 
               do!
                   serve [ counting ] (fun address ->
@@ -244,10 +244,10 @@ let private perEncoding (encoding: ICompressionProvider) =
           }
 
           testTask "a reply that exceeds the client's limit when decoded is refused before it is completely decoded" {
-              let counting = Counting encoding
+              let counting = CountingEncoding encoding
 
               do!
-                  serve [ Forger(name, bomb encoding (32 <<< 20)) ] (fun address ->
+                  serve [ ForgedEncoding(name, bomb encoding (32 <<< 20)) ] (fun address ->
                       task {
                           use channel = channel address [ counting ]
                           let! _ = expectStatus StatusCode.ResourceExhausted (fun () -> put channel (putOf [||]) "identity" name)

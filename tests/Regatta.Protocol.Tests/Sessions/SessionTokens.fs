@@ -24,7 +24,7 @@ let private seen: FsCheck.Gen<Seen> =
         (Gen.elements histories)
         (Gen.zip numbers numbers)
 
-let private noted (calls: Seen list) =
+let private tokenOf (calls: Seen list) =
     (SessionToken.Empty, calls)
     ||> List.fold (fun token (name, table) ->
         let table = table
@@ -37,13 +37,13 @@ let private parse (text: string) =
 
 let private text (token: SessionToken) = token.ToString()
 let private sessions = Gen.listOf seen
-let private drop (calls: 'call list) = seq { for at in 0 .. calls.Length - 1 -> List.removeAt at calls }
+let private shrinkCalls (calls: 'call list) = seq { for at in 0 .. calls.Length - 1 -> List.removeAt at calls }
 
-let private dropFromTwo (one, other) =
-    Seq.append (drop one |> Seq.map (fun one -> one, other)) (drop other |> Seq.map (fun other -> one, other))
+let private shrinkPair (first, other) =
+    Seq.append (shrinkCalls first |> Seq.map (fun first -> first, other)) (shrinkCalls other |> Seq.map (fun other -> first, other))
 
 /// The latest (number, revision) of each history and name, which is what a token is.
-let private meaning (calls: Seen list) =
+let private expectedEntries (calls: Seen list) =
     let rank (number, revision) = if revision >= SeenTable.LowestBreak then 1, revision, number else 0, number, revision
 
     calls
@@ -58,7 +58,7 @@ let private varint (value: int64) =
     go value
 
 /// A token's text, made by the documents.
-let private written (histories: (Guid * (string * int64 * int64) list) list) =
+let private referenceToken (histories: (Guid * (string * int64 * int64) list) list) =
     let table (name, number, revision) =
         Array.concat [ IO.Hashing.XxHash3.Hash(bytes name); Array.ofList (varint number); Array.ofList (varint revision) ]
 
@@ -70,22 +70,25 @@ let private written (histories: (Guid * (string * int64 * int64) list) list) =
 let private encoded (token: byte array) = Buffers.Text.Base64Url.EncodeToString token
 
 /// Of sixty tables of one history, of 738 bytes and so many more, up to sixty.
-let private sixty more = [ for number in 1..60 -> $"table-{number}", (if number <= more then 1L <<< 14 else 128L), 128L ]
+let private sixtyTables more = [ for number in 1..60 -> $"table-{number}", (if number <= more then 1L <<< 14 else 128L), 128L ]
 
 /// Of 768 bytes, which are 1,024 characters: no longer one is read.
-let private longest =
-    let tables = sixty 30
+let private longestToken =
+    let tables = sixtyTables 30
     // A token's tables are in the order of their hashes.
     let hash (name, _, _) = IO.Hashing.XxHash3.HashToUInt64(bytes name)
-    written [ histories[0], List.sortBy hash tables ]
+    referenceToken [ histories[0], List.sortBy hash tables ]
 
 let private exact =
     [ testCase "are refused above 1,024 characters" (fun () ->
-          Expect.equal (encoded longest).Length SessionToken.MaxLength "the longest"
-          Expect.isOk (parse (encoded longest)) "is read"
-          Expect.equal (parse (encoded longest) |> Result.map text) (Ok(encoded longest)) "and written as it was"
+          Expect.equal (encoded longestToken).Length SessionToken.MaxLength "the longest"
+          Expect.isOk (parse (encoded longestToken)) "is read"
+          Expect.equal (parse (encoded longestToken) |> Result.map text) (Ok(encoded longestToken)) "and written as it was"
 
-          Expect.equal (parse (encoded longest + "AAAA")) (Error "it has 1028 characters, and a token has at most 1024") "a longer one")
+          Expect.equal
+              (parse (encoded longestToken + "AAAA"))
+              (Error "it has 1028 characters, and a token has at most 1024")
+              "a longer one")
 
       testCase "know exactly whether another table fits" (fun () ->
           let mutable token = SessionToken.Empty
@@ -114,14 +117,14 @@ let private exact =
 
       testCase "know it at every length near the limit" (fun () ->
           for more in 0..30 do
-              let token = noted [ for name, number, revision in sixty more -> name, SeenTable(histories[0], number, revision) ]
+              let token = tokenOf [ for name, number, revision in sixtyTables more -> name, SeenTable(histories[0], number, revision) ]
               let room = 768 - (738 + more)
               Expect.equal (token.HasRoomFor(histories[0], ReadOnlySpan(bytes "table-1"))) (room >= 18) $"with {room} bytes left")
 
       testCase "are unchanged by revisions that they have already" (fun () ->
           let seen = SeenTable(histories[0], 3L, 9L)
           let earlier = SeenTable(histories[0], 3L, 8L)
-          let token = noted [ "t", seen ]
+          let token = tokenOf [ "t", seen ]
           Expect.isTrue (obj.ReferenceEquals(token, token.With(ReadOnlySpan(bytes "t"), &seen))) "the same again"
           Expect.isTrue (obj.ReferenceEquals(token, token.With(ReadOnlySpan(bytes "t"), &earlier))) "something earlier"
           Expect.isTrue (obj.ReferenceEquals(token, token.Merge SessionToken.Empty)) "merged with one that begins"
@@ -130,22 +133,22 @@ let private exact =
 
       testCase "distinguish histories by table" (fun () ->
           let other (token: SessionToken) = Option.ofNullable (token.OtherHistory(histories[0], ReadOnlySpan(bytes "t")))
-          let here, there = SeenTable(histories[0], 1L, 1L), SeenTable(histories[1], 1L, 1L)
-          Expect.equal (other (noted [ "t", here; "catalogue", there ])) None "another table's"
-          Expect.equal (other (noted [ "t", here; "t", there ])) (Some histories[1]) "its own"
-          Expect.equal (other (noted [ "t", here ])) None "the one asked for")
+          let inFirst, inSecond = SeenTable(histories[0], 1L, 1L), SeenTable(histories[1], 1L, 1L)
+          Expect.equal (other (tokenOf [ "t", inFirst; "catalogue", inSecond ])) None "another table's"
+          Expect.equal (other (tokenOf [ "t", inFirst; "t", inSecond ])) (Some histories[1]) "its own"
+          Expect.equal (other (tokenOf [ "t", inFirst ])) None "the one asked for")
 
       testCase "that are truncated or invalid are refused" (fun () ->
-          let whole = written [ histories[0], [ "t", 300L, 128L ] ]
-          Expect.isOk (parse (encoded whole)) "as it was"
+          let valid = referenceToken [ histories[0], [ "t", 300L, 128L ] ]
+          Expect.isOk (parse (encoded valid)) "as it was"
           let wasCut = Error "it was truncated or changed"
 
-          for length in 2 .. whole.Length - 1 do
-              Expect.equal (parse (encoded (Array.truncate length whole)) |> Result.map text) wasCut $"{length} bytes of it"
+          for length in 2 .. valid.Length - 1 do
+              Expect.equal (parse (encoded (Array.truncate length valid)) |> Result.map text) wasCut $"{length} bytes of it"
 
-          Expect.equal (parse (encoded (written [ histories[0], [] ])) |> Result.map text) wasCut "a history without tables"
+          Expect.equal (parse (encoded (referenceToken [ histories[0], [] ])) |> Result.map text) wasCut "a history without tables"
 
-          let numbered (number: byte list) = Array.concat [ Array.truncate 26 whole; Array.ofList number; [| 1uy |] ]
+          let numbered (number: byte list) = Array.concat [ Array.truncate 26 valid; Array.ofList number; [| 1uy |] ]
 
           Expect.isOk (parse (encoded (numbered [ yield! List.replicate 8 0xFFuy; 0x7Fuy ]))) "a number of nine bytes"
           Expect.equal (parse (encoded (numbered [ yield! List.replicate 9 0xFFuy; 0x01uy ])) |> Result.map text) wasCut "one of ten"
@@ -156,14 +159,14 @@ let private exact =
 let private general =
     testList
         "session tokens"
-        [ Property.test "have the latest revision of each table, also after parsing" 2000 sessions drop (fun calls ->
-              let token = noted calls
+        [ Property.test "have the latest revision of each table, also after parsing" 2000 sessions shrinkCalls (fun calls ->
+              let token = tokenOf calls
               let read = parse (text token) |> Result.defaultWith failtest
 
               for history in histories do
                   for name in names do
                       let expected =
-                          meaning calls
+                          expectedEntries calls
                           |> Map.tryFind (history, name)
                           |> Option.map (fun (number, revision) -> SeenTable(history, number, revision))
 
@@ -176,11 +179,11 @@ let private general =
               "cover both after merging, in any order and number"
               2000
               (Gen.zip sessions sessions)
-              dropFromTwo
-              (fun (one, other) ->
-                  let a, b = noted one, noted other
+              shrinkPair
+              (fun (first, other) ->
+                  let a, b = tokenOf first, tokenOf other
                   let merged = text (a.Merge b)
-                  Expect.equal merged (text (noted (one @ other))) "both"
+                  Expect.equal merged (text (tokenOf (first @ other))) "both"
                   Expect.equal merged (text (b.Merge a)) "the other way round"
                   Expect.equal merged (text (a.Merge(b).Merge(a).Merge(b))) "again")
 
@@ -189,16 +192,16 @@ let private general =
               2000
               (Gen.zip sessions (Gen.zip (Gen.choose (0, 2000)) (Gen.choose (0, 3))))
               (fun _ -> Seq.empty)
-              (fun (calls, (place, kind)) ->
-                  let whole = text (noted calls)
-                  let at = place % (whole.Length + 1)
+              (fun (calls, (position, kind)) ->
+                  let valid = text (tokenOf calls)
+                  let at = position % (valid.Length + 1)
 
                   let changed =
                       match kind with
-                      | 0 -> whole.Substring(0, at)
-                      | 1 -> whole.Insert(at, "A")
-                      | 2 when at < whole.Length -> whole.Remove(at, 1).Insert(at, "z")
-                      | _ -> whole.Insert(at, "\u00e9")
+                      | 0 -> valid.Substring(0, at)
+                      | 1 -> valid.Insert(at, "A")
+                      | 2 when at < valid.Length -> valid.Remove(at, 1).Insert(at, "z")
+                      | _ -> valid.Insert(at, "\u00e9")
 
                   match parse changed with
                   | Ok token -> Expect.isTrue (text token = "" || (parse (text token) |> Result.isOk)) "a token"
@@ -223,14 +226,18 @@ let private general =
 
           testCase "replace the entry of a deleted table without changing the others" (fun () ->
               let token =
-                  noted
+                  tokenOf
                       [ "t", SeenTable(histories[0], 5L, 9L)
                         "t", SeenTable(histories[1], 2L, 3L)
                         "catalogue", SeenTable(histories[0], 0L, 7L) ]
 
-              let instead = SeenTable(histories[2], 1L, 0L)
-              let token = token.Instead(ReadOnlySpan(bytes "t"), &instead)
-              Expect.equal (text token) (text (noted [ "t", instead; "catalogue", SeenTable(histories[0], 0L, 7L) ])) "the others stay"
+              let replacement = SeenTable(histories[2], 1L, 0L)
+              let token = token.Instead(ReadOnlySpan(bytes "t"), &replacement)
+
+              Expect.equal
+                  (text token)
+                  (text (tokenOf [ "t", replacement; "catalogue", SeenTable(histories[0], 0L, 7L) ]))
+                  "the others stay"
 
               Expect.equal
                   (Option.ofNullable (token.OtherHistory(histories[0], ReadOnlySpan(bytes "t"))))
@@ -238,7 +245,7 @@ let private general =
                   "known as another history")
 
           testCase "are base64url of documented bytes" (fun () ->
-              let token = noted [ "t", SeenTable(Guid "00112233-4455-6677-8899-aabbccddeeff", 3L, 300L) ]
+              let token = tokenOf [ "t", SeenTable(Guid "00112233-4455-6677-8899-aabbccddeeff", 3L, 300L) ]
 
               let expected =
                   Array.concat

@@ -15,7 +15,7 @@ open Regatta.Protocol.Channels
 open Regatta.Protocol.V1
 open Regatta.Security.Connections
 
-let none = CancellationToken.None
+let noCancel = CancellationToken.None
 let phaseTimeout = TimeSpan.FromSeconds 3.
 
 /// Fails instead of hanging.
@@ -54,13 +54,14 @@ let portOf (listener: TcpListener) = (listener.LocalEndpoint :?> IPEndPoint).Por
 let receive (socket: Socket) =
     task {
         let buffer = Array.zeroCreate<byte> 8192
-        let! length = socket.ReceiveAsync(Memory buffer, none)
+        let! length = socket.ReceiveAsync(Memory buffer, noCancel)
         return Encoding.Latin1.GetString(buffer, 0, length)
     }
 
 let send (socket: Socket) (text: string) = socket.Send(Encoding.Latin1.GetBytes text) |> ignore
 
-let internal resolvingTo (addresses: IPAddress list) = NameLookup((fun _ -> Task.FromResult(Array.ofList addresses)), TimeProvider.System)
+let internal resolvingTo (addresses: IPAddress list) =
+    HostNameResolver((fun _ -> Task.FromResult(Array.ofList addresses)), TimeProvider.System)
 
 let failureOf (connecting: Task) =
     task {
@@ -80,7 +81,7 @@ let internal callFailure (clock: Clock) (proxy: HttpsProxy | null) (url: string)
             PingTimeout = phaseTimeout,
             MaxReceiveBytes = Nullable(),
             Clock = clock,
-            ProxyFor = fun _ -> proxy
+            ProxySelector = fun _ -> proxy
         )
 
     task {

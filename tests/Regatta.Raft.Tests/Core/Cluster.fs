@@ -7,21 +7,21 @@ open Regatta.Raft.Core
 
 /// Cores with a network that keeps the order and a disk each, driven by the commands of a scenario. Says what happens.
 type Cluster() =
-    let options = CoreOptions(MaxEntriesPerMessage = 4, MaxEntriesInFlight = 8)
+    let options = FlowControlOptions(MaxEntriesPerMessage = 4, MaxEntriesInFlight = 8)
     let nodes = SortedDictionary<int, RaftCore>()
     /// What the disk of a node has: the snapshot's index and term, and the entries after it.
-    let disks = Dictionary<int, LogIndex>()
+    let disks = Dictionary<int, LogTermIndex>()
     let network = List<Message>()
     /// Messages from and to these nodes are lost.
     let mutable isolated = NodeSet.Empty
     /// How often a node has got a new disk, and what that number was for each member when the membership of an entry was proposed.
-    let disksOf = Dictionary<int, int>()
+    let diskCounts = Dictionary<int, int>()
     let joined = Dictionary<int64 * int64, Map<int, int>>()
     let output = List<string>()
     /// By the command that runs. No scenario needs that many, so nodes that answer each other for ever fail the test.
     let mutable received = 0
     let maxReceived = 1000
-    let say (text: string) = output.Add text
+    let print (text: string) = output.Add text
     let number (text: string) = Int32.Parse text
     let set (ids: string seq) = NodeSet.Of(Seq.map number ids)
     let entry index term = if index = 0L then "the start" else $"{index} (term {term})"
@@ -65,11 +65,14 @@ type Cluster() =
 
         $"{message.From} -> {message.To}, term {message.Term}: {what}"
 
-    let headers (log: LogIndex) = log.Headers(log.Start + 1L, log.Last)
-    let isWritten id = headers disks[id] |> Seq.length = (headers nodes[id].Log |> Seq.length) && nodes[id].Durable = nodes[id].Log.Last
+    let headers (log: LogTermIndex) = log.GetHeaders(log.SnapshotIndex + 1L, log.LastIndex)
+
+    let isWritten id =
+        headers disks[id] |> Seq.length = (headers nodes[id].Log |> Seq.length)
+        && nodes[id].DurableIndex = nodes[id].Log.LastIndex
 
     /// What of a node others can see, line by line.
-    let aspects id =
+    let visibleState id =
         let core = nodes[id]
 
         let role =
@@ -81,45 +84,48 @@ type Cluster() =
             | _ -> "follows nobody"
 
         let entries =
-            if core.Log.Last = core.Log.Start then
+            if core.Log.LastIndex = core.Log.SnapshotIndex then
                 []
             else
-                [ describeEntries (core.Log.Start + 1L) (headers core.Log |> Seq.map (fun header -> EntryHeader header.Term)) ]
+                [ describeEntries (core.Log.SnapshotIndex + 1L) (headers core.Log |> Seq.map (fun header -> EntryHeader header.Term)) ]
 
         let start =
-            if core.Log.Start = 0L then [] else [ $"a snapshot up to {entry core.Log.Start (core.Log.TermAt core.Log.Start)}" ]
+            if core.Log.SnapshotIndex = 0L then
+                []
+            else
+                [ $"a snapshot up to {entry core.Log.SnapshotIndex (core.Log.TermAt core.Log.SnapshotIndex)}" ]
 
         [ $"{role} in term {core.Term}"
           (match start @ entries with
            | [] -> "has an empty log"
            | parts -> "has " + String.concat ", then " parts)
-          $"has committed {core.Commit}"
+          $"has committed {core.CommitIndex}"
           (if core.Membership.IsEmpty then "knows no members" else $"knows the members: {core.Membership}") ]
 
-    let sayChanges id before =
-        for was, is in List.zip before (aspects id) do
-            if was <> is then say $"    {id} {is}"
+    let printChanges id before =
+        for oldLine, newLine in List.zip before (visibleState id) do
+            if oldLine <> newLine then print $"    {id} {newLine}"
 
     let act id (change: RaftCore -> unit) =
-        let before = aspects id
+        let before = visibleState id
         change nodes[id]
-        sayChanges id before
+        printChanges id before
         nodes[id].TakeMessages network
         network.RemoveAll(fun message -> isolated.Contains message.From || isolated.Contains message.To) |> ignore
 
     /// The membership of an entry as that node has to read it: it is no member if it has got a new disk since it was added.
-    let readBy id (disks: Map<int, int>) (members: Membership) =
-        if Map.tryFind id disks = Some disksOf[id] then
+    let membershipSeenBy id (disks: Map<int, int>) (members: Membership) =
+        if Map.tryFind id disks = Some diskCounts[id] then
             members
         else
             Membership(members.Voters.Without id, members.Learners.Without id)
 
     /// The disks that the members had when they were added, by the newest change in a log up to that index.
-    let disksAt (log: LogIndex) last =
-        let isInLog index term = index <= last && (index < log.Start || log.TermAt index = term)
+    let disksAt (log: LogTermIndex) last =
+        let isInLog index term = index <= last && (index < log.SnapshotIndex || log.TermAt index = term)
 
         match joined |> Seq.filter (fun change -> isInLog (fst change.Key) (snd change.Key)) |> List.ofSeq with
-        | [] -> Map [ for id in disksOf.Keys -> id, 1 ]
+        | [] -> Map [ for id in diskCounts.Keys -> id, 1 ]
         | changes -> (changes |> List.maxBy _.Key).Value
 
     let read (message: Message) =
@@ -127,7 +133,7 @@ type Cluster() =
             message.Entries
             |> Seq.mapi (fun at header ->
                 match joined.TryGetValue((message.Index + 1L + int64 at, header.Term)) with
-                | true, disks -> EntryHeader(header.Term, readBy message.To disks header.Membership)
+                | true, disks -> EntryHeader(header.Term, membershipSeenBy message.To disks header.Membership)
                 | _ -> header)
 
         Message(
@@ -144,46 +150,46 @@ type Cluster() =
         )
 
     let receive (message: Message) =
-        say (describe message)
+        print (describe message)
         received <- received + 1
         if received > maxReceived then failwith $"more than {maxReceived} messages, the last one: {describe message}"
 
         act message.To (fun core ->
             let received = core.Receive(read message)
-            if received.IsContradiction then say $"    {message.To} has committed entries that node {message.From} contradicts"
+            if received.HasDiverged then print $"    {message.To} has committed entries that node {message.From} contradicts"
 
             if received.SnapshotIndex > 0L then
                 let source = nodes[message.From].Log
-                let index = nodes[message.From].Commit
-                let members = readBy message.To (disksAt source index) (source.MembershipAt index)
-                core.Restore(index, source.TermAt index, members, nodes[message.From].Term) |> ignore)
+                let index = nodes[message.From].CommitIndex
+                let members = membershipSeenBy message.To (disksAt source index) (source.MembershipAt index)
+                core.OnSnapshotInstalled(index, source.TermAt index, members, nodes[message.From].Term) |> ignore)
 
     let sync id =
         act id (fun core ->
-            disks[id] <- LogIndex core.Log
-            core.Persisted core.Extent)
+            disks[id] <- LogTermIndex core.Log
+            core.OnPersisted core.LogEnd)
 
     let start id membership =
-        disksOf[id] <-
+        diskCounts[id] <-
             1
-            + (match disksOf.TryGetValue id with
+            + (match diskCounts.TryGetValue id with
                | true, count -> count
                | _ -> 0)
 
-        disks[id] <- LogIndex(0L, 0L, membership, [])
-        nodes[id] <- RaftCore(id, HardState(0L, 0), LogIndex disks[id], 0L, options)
+        disks[id] <- LogTermIndex(0L, 0L, membership, [])
+        nodes[id] <- RaftCore(id, HardState(0L, 0), LogTermIndex disks[id], 0L, options)
 
     let restart id =
         let core = nodes[id]
         network.RemoveAll(fun message -> message.From = id || message.To = id) |> ignore
-        nodes[id] <- RaftCore(id, core.HardState, LogIndex disks[id], disks[id].Start, options)
+        nodes[id] <- RaftCore(id, core.HardState, LogTermIndex disks[id], disks[id].SnapshotIndex, options)
 
-        for line in aspects id do
-            say $"    {id} {line}"
+        for line in visibleState id do
+            print $"    {id} {line}"
 
-    let deliver (isWanted: Message -> bool) =
+    let deliver (predicate: Message -> bool) =
         let rec go () =
-            match network.FindIndex(fun message -> isWanted message) with
+            match network.FindIndex(fun message -> predicate message) with
             | -1 -> ()
             | at ->
                 let message = network[at]
@@ -202,16 +208,16 @@ type Cluster() =
                 if not (isWritten id) then sync id
 
     let propose (core: RaftCore) members =
-        let former = core.Membership.All
-        let disks = disksAt core.Log core.Log.Last
+        let previous = core.Membership.All
+        let disks = disksAt core.Log core.Log.LastIndex
 
         match core.ProposeMembership members with
         | null ->
-            joined[(core.Log.Last, core.Term)] <-
+            joined[(core.Log.LastIndex, core.Term)] <-
                 Map
-                    [ for id in disksOf.Keys do
-                          if members.All.Contains id then id, (if former.Contains id then disks[id] else disksOf[id]) ]
-        | obstacle -> say $"    refused: {obstacle}"
+                    [ for id in diskCounts.Keys do
+                          if members.All.Contains id then id, (if previous.Contains id then disks[id] else diskCounts[id]) ]
+        | error -> print $"    refused: {error}"
 
     let membership (words: string list) =
         match List.tryFindIndex ((=) "learners") words with
@@ -230,7 +236,7 @@ type Cluster() =
         | [ "elect"; id ] ->
             // As in the first scenario.
             for other in nodes.Keys do
-                nodes[other].MissLeader()
+                nodes[other].OnLeaderTimeout()
 
             act (number id) _.Campaign()
             settle ()
@@ -238,11 +244,11 @@ type Cluster() =
             settle ()
             output.Clear()
 
-            for line in aspects (number id) do
-                say $"    {id} {line}"
+            for line in visibleState (number id) do
+                print $"    {id} {line}"
         | [ "new-node"; id ] -> start (number id) (Membership())
         | [ "campaign"; id ] -> act (number id) _.Campaign()
-        | [ "propose"; id ] -> act (number id) (fun core -> if core.Propose() = 0L then say "    refused")
+        | [ "propose"; id ] -> act (number id) (fun core -> if core.Propose() = 0L then print "    refused")
         | [ "sync"; id ] -> sync (number id)
         | [ "deliver" ] -> deliver (fun _ -> true)
         | [ "deliver"; "to"; id ] -> deliver (fun message -> message.To = number id)
@@ -254,22 +260,22 @@ type Cluster() =
             isolated <- isolated.Without(number id)
 
             for other in List.ofSeq nodes.Keys do
-                act other _.Reconnect(number id)
-                act (number id) _.Reconnect(other)
+                act other _.OnMessagesLost(number id)
+                act (number id) _.OnMessagesLost(other)
         | [ "settle" ] -> settle ()
         | [ "restart"; id ] -> restart (number id)
         | "miss-leader" :: ids ->
             for id in ids do
-                act (number id) _.MissLeader()
+                act (number id) _.OnLeaderTimeout()
         | [ "step-down"; id ] -> act (number id) _.StepDown()
         | [ "transfer"; id; successor ] -> act (number id) _.TransferLeadership(number successor)
         | [ "compact"; id; index ] ->
             act (number id) _.Compact(int64 index)
-            disks[number id] <- LogIndex nodes[number id].Log
+            disks[number id] <- LogTermIndex nodes[number id].Log
         | "members" :: id :: "voters" :: members -> act (number id) (fun core -> propose core (membership members))
         | [ "show"; id ] ->
-            for line in aspects (number id) do
-                say $"    {id} {line}"
+            for line in visibleState (number id) do
+                print $"    {id} {line}"
         | _ -> invalidArg (nameof line) $"unknown command: {line}"
 
         List.ofSeq output

@@ -4,25 +4,25 @@ module Regatta.Raft.Tests.CommitTests
 open Expecto
 open Regatta.Raft.Core
 
-let private options = CoreOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
+let private options = FlowControlOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
 
 /// Node 1 leads term 3, with a log of these terms and one more entry if it proposes; how far it commits when the disks of all nodes have so much.
 let private committed (terms: int64 list) proposes (durable: int64 list) =
     let members = Membership(NodeSet.Of [ 1 .. durable.Length ])
-    let core = RaftCore(1, HardState(2L, 0), LogIndex(0L, 0L, members, List.map EntryHeader terms), 0L, options)
+    let core = RaftCore(1, HardState(2L, 0), LogTermIndex(0L, 0L, members, List.map EntryHeader terms), 0L, options)
     core.Receive(Message(MessageKind.Campaign, 2, 1, 2L)) |> ignore
 
     for voter in 2 .. durable.Length do
         core.Receive(Message(MessageKind.VoteReply, voter, 1, 3L, IsGranted = true)) |> ignore
 
     if proposes then core.Propose() |> ignore
-    if durable.Head = core.Log.Last then core.Persisted core.Extent
+    if durable.Head = core.Log.LastIndex then core.OnPersisted core.LogEnd
 
     for voter in 2 .. durable.Length do
         core.Receive(Message(MessageKind.AppendReply, voter, 1, 3L, IsGranted = true, IsMember = true, Index = durable[voter - 1]))
         |> ignore
 
-    core.Commit
+    core.CommitIndex
 
 let private cases =
     [ "a single node: what its disk has", [], true, [ 1L ], 1L

@@ -26,8 +26,8 @@ let private changes =
     |> Gen.listOf
 
 /// Terms and memberships of all indexes, in a plain list.
-let private isLikeAList (changes: Change list) =
-    let log = LogIndex(0L, 0L, voters, [])
+let private matchesListModel (changes: Change list) =
+    let log = LogTermIndex(0L, 0L, voters, [])
     let mutable all = [ 0L, voters ]
     let mutable start = 0L
 
@@ -38,28 +38,28 @@ let private isLikeAList (changes: Change list) =
             let members = Membership(NodeSet.Of [ 1; 2; all.Length % 60 + 3 ])
             log.Append(EntryHeader(term, (if changesMembers then members else Membership())))
             all <- all @ [ term, (if changesMembers then members else snd (List.last all)) ]
-        | Truncate part when log.Last > start ->
-            let from = start + 1L + int64 part * (log.Last - start - 1L) / 100L
+        | Truncate part when log.LastIndex > start ->
+            let from = start + 1L + int64 part * (log.LastIndex - start - 1L) / 100L
             log.TruncateFrom from
             all <- List.truncate (int from) all
         | Compact part ->
-            start <- start + int64 part * (log.Last - start) / 100L
+            start <- start + int64 part * (log.LastIndex - start) / 100L
             log.CompactTo start
         | Truncate _ -> ()
 
-        Expect.equal log.Start start "start"
-        Expect.equal log.Last (int64 all.Length - 1L) "last"
+        Expect.equal log.SnapshotIndex start "start"
+        Expect.equal log.LastIndex (int64 all.Length - 1L) "last"
         Expect.equal (log.LastTerm, log.Membership) (List.last all) "the last entry"
 
-        for index in start .. log.Last do
+        for index in start .. log.LastIndex do
             Expect.equal (log.TermAt index, log.MembershipAt index) all[int index] $"entry {index}"
 
 let tests =
     testList
         "index of a log"
-        [ Property.test "knows the term and the membership of every entry" 1000 changes (fun _ -> Seq.empty) isLikeAList
+        [ Property.test "knows the term and the membership of every entry" 1000 changes (fun _ -> Seq.empty) matchesListModel
           testCase "refuses what is compacted or not there yet" (fun () ->
-              let log = LogIndex(3L, 2L, voters, [ EntryHeader 2L ])
+              let log = LogTermIndex(3L, 2L, voters, [ EntryHeader 2L ])
               Expect.throwsT<ArgumentOutOfRangeException> (fun () -> log.TermAt 2L |> ignore) "before the start"
               Expect.throwsT<ArgumentOutOfRangeException> (fun () -> log.TermAt 5L |> ignore) "after the end"
               Expect.throwsT<ArgumentOutOfRangeException> (fun () -> log.Append(EntryHeader 1L)) "a lower term") ]

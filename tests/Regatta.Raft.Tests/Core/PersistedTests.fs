@@ -7,7 +7,7 @@ open Expecto
 open Regatta.Raft.Core
 
 let private members = Membership(NodeSet.Of [ 1; 2; 3 ])
-let private options = CoreOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
+let private options = FlowControlOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
 
 let private append leader (term: int64) (index: int64, logTerm: int64) (terms: int64 list) =
     Message(
@@ -33,7 +33,7 @@ let private cases =
       "a snapshot and the entries after it",
       (fun core ->
           core.Receive(Message(MessageKind.Snapshot, 3, 1, 2L, Index = 2L, LogTerm = 2L)) |> ignore
-          core.Restore(2L, 2L, members, 2L) |> ignore
+          core.OnSnapshotInstalled(2L, 2L, members, 2L) |> ignore
           core.Receive(append 3 2L (2L, 2L) [ 2L ]) |> ignore) ]
 
 let tests =
@@ -41,12 +41,12 @@ let tests =
         "synced writes"
         [ for name, replace in cases ->
               testCase $"a write that began before {name} replaced its entries acknowledges nothing" (fun () ->
-                  let core = RaftCore(1, HardState(1L, 2), LogIndex(0L, 0L, members, [ EntryHeader 1L ]), 0L, options)
+                  let core = RaftCore(1, HardState(1L, 2), LogTermIndex(0L, 0L, members, [ EntryHeader 1L ]), 0L, options)
                   core.Receive(append 2 1L (1L, 1L) [ 1L; 1L ]) |> ignore
-                  let old = core.Extent
+                  let old = core.LogEnd
                   replace core
                   acknowledged core |> ignore
-                  core.Persisted old
+                  core.OnPersisted old
                   Expect.isEmpty (acknowledged core) "after the old write"
-                  core.Persisted core.Extent
+                  core.OnPersisted core.LogEnd
                   Expect.equal (acknowledged core) [ 3L ] "after the new write") ]

@@ -5,13 +5,13 @@ open Expecto
 open Regatta.Testing
 open Regatta.Raft.Tests.Simulation
 
-let private withSeeds first last isOrderly losesDisks beginsApart =
+let private withSeeds first last isFifo losesDisks firstMembersDiffer =
     testCase $"seeds {first} to {last}" (fun () ->
         for seed in first..last do
             let settings =
-                { IsOrderly = isOrderly
+                { IsFifo = isFifo
                   LosesDisks = losesDisks
-                  BeginsApart = beginsApart
+                  FirstMembersDiffer = firstMembersDiffer
                   Steps = 30 + 37 * seed % 1000 }
 
             try
@@ -19,9 +19,13 @@ let private withSeeds first last isOrderly losesDisks beginsApart =
             with error ->
                 failtest $"seed {seed}: {error}")
 
-let private test name isOrderly losesDisks beginsApart =
+let private test name isFifo losesDisks firstMembersDiffer =
     let last = if Scale.current = Brief then 8 else 80
-    testList name [ withSeeds 1 last isOrderly losesDisks beginsApart; Tier.medium (withSeeds 81 1000 isOrderly losesDisks beginsApart) ]
+
+    testList
+        name
+        [ withSeeds 1 last isFifo losesDisks firstMembersDiffer
+          Tier.medium (withSeeds 81 1000 isFifo losesDisks firstMembersDiffer) ]
 
 let tests =
     testList

@@ -5,22 +5,22 @@ open System.Collections.Generic
 open Expecto
 open Regatta.Raft.Core
 
-let private options = CoreOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
+let private options = FlowControlOptions(MaxEntriesPerMessage = 100, MaxEntriesInFlight = 100)
 let private members = Membership(NodeSet.Of [ 1; 2; 3 ])
 let private learner = Membership(NodeSet.Of [ 2; 3 ], NodeSet.Of [ 1 ])
 
 /// Node 1 is in term 2, with these entries; what it says to node 2.
-let private answer kind membership vote leader isSilent (term: int64) (terms: int64 list) (index, logTerm) () =
-    let core = RaftCore(1, HardState(2L, vote), LogIndex(0L, 0L, membership, List.map EntryHeader terms), 0L, options)
+let private replyTo kind membership vote leader isSilent (term: int64) (terms: int64 list) (index, logTerm) () =
+    let core = RaftCore(1, HardState(2L, vote), LogTermIndex(0L, 0L, membership, List.map EntryHeader terms), 0L, options)
     if leader <> 0 then core.Receive(Message(MessageKind.Append, leader, 1, 2L)) |> ignore
-    if isSilent then core.MissLeader()
+    if isSilent then core.OnLeaderTimeout()
     core.Receive(Message(kind, 2, 1, term, Index = index, LogTerm = logTerm)) |> ignore
     let replies = List<Message>()
     core.TakeMessages replies
     (Seq.last replies).IsGranted
 
-let private vote = answer MessageKind.Vote
-let private preVote = answer MessageKind.PreVote
+let private vote = replyTo MessageKind.Vote
+let private preVote = replyTo MessageKind.PreVote
 
 let private cases =
     [ "a log that is as long, in a new term", true, vote members 0 0 false 3L [ 1L; 2L ] (2L, 2L)
@@ -44,7 +44,7 @@ let tests =
               testCase name (fun () -> Expect.equal (isGranted ()) expected "granted")
 
           testCase "two leaders in one term, after older disks were restored: a new term decides" (fun () ->
-              let core = RaftCore(1, HardState(2L, 0), LogIndex(0L, 0L, members, []), 0L, options)
+              let core = RaftCore(1, HardState(2L, 0), LogTermIndex(0L, 0L, members, []), 0L, options)
               core.Receive(Message(MessageKind.Campaign, 2, 1, 2L)) |> ignore
               core.Receive(Message(MessageKind.VoteReply, 2, 1, 3L, IsGranted = true)) |> ignore
               Expect.equal core.Role Role.Leader "it leads term 3"

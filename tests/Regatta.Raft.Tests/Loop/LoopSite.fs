@@ -24,8 +24,8 @@ let optionsWith (bytes: int64) isEntry =
         ElectionTimeout = TimeSpan.FromSeconds 1.,
         MaxElectionTimeout = TimeSpan.FromSeconds 1.5,
         HeartbeatInterval = TimeSpan.FromSeconds 0.2,
-        MaxBytesUnderWay = bytes,
-        ToRecord = fun _ content -> if isEntry then content.ToArray() else null
+        MaxBytesInFlight = bytes,
+        ToLogRecord = fun _ content -> if isEntry then content.ToArray() else null
     )
 
 let options = optionsWith (16L <<< 20) true
@@ -37,10 +37,10 @@ type Replica(node: int, group: int64) =
     member _.Entries = List.ofSeq entries
     member val Committed = 0L with get, set
     member val HasWork = false with get, set
-    member val Refused = 0 with get, set
+    member val RefusedCount = 0 with get, set
 
     /// How often a leader has said that a snapshot is needed.
-    member val Offers = 0 with get, set
+    member val SnapshotOfferCount = 0 with get, set
 
     member val IsDiskFull = false with get, set
 
@@ -48,23 +48,23 @@ type Replica(node: int, group: int64) =
 
     interface IReplica with
         member _.IsPreferredLeader = int (group % 3L) + 1 = node
-        member _.DefersElection = false
-        member replica.RefusesData _ = replica.IsDiskFull
-        member _.IsData record = BitConverter.ToInt64(record, 0) <> 0L
+        member _.ShouldDeferElection = false
+        member replica.RefusesWritesOnFullDisk _ = replica.IsDiskFull
+        member _.IsWriteRecord record = BitConverter.ToInt64(record, 0) <> 0L
 
-        member replica.TakeTurn core =
+        member replica.ProposeQueued core =
             while waiting.Count > 0 do
                 let number = waiting.Dequeue()
 
                 if core.Propose() = 0L then
-                    replica.Refused <- replica.Refused + 1
+                    replica.RefusedCount <- replica.RefusedCount + 1
                 else
                     entries.Add number
                     replica.HasWork <- true
 
         member replica.Write(_: HardState) = replica.HasWork <- true
 
-        member replica.WriteEmpty _ =
+        member replica.WriteEmptyEntry _ =
             entries.Add 0L
             replica.HasWork <- true
 
@@ -81,26 +81,26 @@ type Replica(node: int, group: int64) =
         member _.OnChanged _ = ()
         member _.OnAcknowledged(_, _) = ()
         member _.RefusesLeader(_, _) = false
-        member _.OnContradiction(_, _) = failwith "no disk was put back"
-        member replica.NeedSnapshot(_, _) = replica.Offers <- replica.Offers + 1
+        member _.OnDivergence(_, _) = failwith "no disk was put back"
+        member replica.RequestSnapshot(_, _) = replica.SnapshotOfferCount <- replica.SnapshotOfferCount + 1
 
 /// Three nodes with groups 1 to `count`.
 type LoopSite(count: int, options: ConsensusLoopOptions) =
     let clock = Clock()
     let nodes = [ 1; 2; 3 ]
-    let wires = Dictionary<struct (int * int), Queue<ReadOnlyMemory<byte>>>()
+    let links = Dictionary<struct (int * int), Queue<ReadOnlyMemory<byte>>>()
     let members = Membership(NodeSet.Of nodes)
 
     do
         for from in nodes do
             for target in nodes do
-                wires[struct (from, target)] <- Queue()
+                links[struct (from, target)] <- Queue()
 
     let sender from target =
         { new IPeerSender with
             member _.Node = target
             member _.IsConnected = true
-            member _.Send frame = wires[struct (from, target)].Enqueue frame }
+            member _.Send frame = links[struct (from, target)].Enqueue frame }
 
     let loops =
         Map
@@ -120,22 +120,22 @@ type LoopSite(count: int, options: ConsensusLoopOptions) =
     let groups =
         Map
             [ for KeyValue((node, group), replica) in replicas do
-                  let core = RaftCore(node, HardState(0L, 0), LogIndex(0L, 0L, members, []), 0L, loops[node].CoreOptions)
+                  let core = RaftCore(node, HardState(0L, 0), LogTermIndex(0L, 0L, members, []), 0L, loops[node].CoreOptions)
                   (node, group), loops[node].Add(int64 group, core, replica) ]
 
     new(count) = LoopSite(count, options)
     member _.Nodes = nodes
     member _.Groups = [ 1..count ]
     member _.Clock = clock
-    member _.UntilTick(node: int) = loops[node].UntilTick
+    member _.UntilTick(node: int) = loops[node].TimeUntilTick
     member _.Replica(node: int, group: int) = replicas[node, group]
     member _.Group(node: int, group: int) = groups[node, group]
 
     /// Whether a frame arrives: from, to.
-    member val Delivers: int -> int -> bool = (fun _ _ -> true) with get, set
+    member val CanDeliver: int -> int -> bool = (fun _ _ -> true) with get, set
 
-    member val Frames = 0 with get, set
-    member val Syncs = 0 with get, set
+    member val FrameCount = 0 with get, set
+    member val SyncCount = 0 with get, set
 
     /// One step of a node, and a sync if something was written.
     member site.Step(node: int) =
@@ -149,26 +149,26 @@ type LoopSite(count: int, options: ConsensusLoopOptions) =
             for replica in written do
                 replica.HasWork <- false
 
-            site.Syncs <- site.Syncs + 1
-            loops[node].Synced()
+            site.SyncCount <- site.SyncCount + 1
+            loops[node].OnSynced()
 
     /// Everything that is on its way arrives, or is lost.
     member site.Deliver() =
-        for KeyValue(struct (from, target), wire) in wires do
+        for KeyValue(struct (from, target), wire) in links do
             while wire.Count > 0 do
                 let frame = wire.Dequeue()
-                site.Frames <- site.Frames + 1
-                if site.Delivers from target then loops[target].Receive(from, frame)
+                site.FrameCount <- site.FrameCount + 1
+                if site.CanDeliver from target then loops[target].Receive(from, frame)
 
     /// Steps and deliveries until nothing happens any more.
     member site.Settle() =
-        let mutable goesOn = true
+        let mutable hasProgress = true
 
-        while goesOn do
+        while hasProgress do
             for node in nodes do
                 site.Step node
 
-            goesOn <- wires.Values |> Seq.exists (fun wire -> wire.Count > 0)
+            hasProgress <- links.Values |> Seq.exists (fun wire -> wire.Count > 0)
             site.Deliver()
 
     member site.Run(milliseconds: int) =

@@ -24,10 +24,10 @@ let private leaderOf (site: LoopSite) group = site.Leader(group, site.Nodes) |> 
 let private propose (site: LoopSite) group number =
     let leader = leaderOf site group
     site.Replica(leader, group).Propose number
-    site.Group(leader, group).RequestTurn()
+    site.Group(leader, group).SchedulePropose()
 
 /// All nodes have the same entries, and all of them are committed.
-let private agree (site: LoopSite) group =
+let private expectConverged (site: LoopSite) group =
     let logs = [ for node in site.Nodes -> site.Replica(node, group).Entries ]
     Expect.hasLength (List.distinct logs) 1 $"logs of group {group}"
 
@@ -51,10 +51,10 @@ let private fullFollower =
         Expect.equal (full.Entries, full.Committed) (before, int64 before.Length) "the full node's log"
         Expect.equal (site.Replica(leader, 1).Committed) (int64 before.Length + 5L) "the others commit"
         Expect.equal (leaderOf site 1) leader "the leader"
-        Expect.isGreaterThan full.Offers 0 "it asks for a snapshot that might fit"
+        Expect.isGreaterThan full.SnapshotOfferCount 0 "it asks for a snapshot that might fit"
         full.IsDiskFull <- false
         site.Run 1000
-        Expect.equal (agree site 1) (before @ [ 1L .. 5L ]) "without a further write")
+        Expect.equal (expectConverged site 1) (before @ [ 1L .. 5L ]) "without a further write")
 
 let private random seed =
     let draw = Random(seed: int)
@@ -64,20 +64,20 @@ let private random seed =
     for _ in 1 .. Scale.pick 400 20_000 do
         match draw.Next 20 with
         | 0 ->
-            let gone = draw.Next 4
-            site.Delivers <- fun from target -> from <> gone && target <> gone
+            let isolated = draw.Next 4
+            site.CanDeliver <- fun from target -> from <> isolated && target <> isolated
         | 1 ->
             let percent = draw.Next 60
-            site.Delivers <- fun _ _ -> draw.Next 100 >= percent
+            site.CanDeliver <- fun _ _ -> draw.Next 100 >= percent
         | 2 -> site.Run(draw.Next 3000)
         | _ ->
             let node, group = draw.Next 3 + 1, draw.Next 5 + 1
             last <- last + 1L
             site.Replica(node, group).Propose last
-            site.Group(node, group).RequestTurn()
+            site.Group(node, group).SchedulePropose()
             if draw.Next 2 = 0 then site.Step node else site.Settle()
 
-    site.Delivers <- fun _ _ -> true
+    site.CanDeliver <- fun _ _ -> true
     site.Run 10_000
 
     for group in site.Groups do
@@ -86,29 +86,29 @@ let private random seed =
     site.Run 1000
 
     for group in site.Groups do
-        Expect.equal (List.last (agree site group)) (last + 1L) $"the last entry of group {group} (seed {seed})"
+        Expect.equal (List.last (expectConverged site group)) (last + 1L) $"the last entry of group {group} (seed {seed})"
 
 /// A transfer during whose election some nodes do nothing for 700 ms, as with a slow disk.
 /// <param name="slow">Selects them, given the target and the two voters.</param>
-/// <param name="isFormerAsked">False: the target's request for a vote does not reach the former leader.</param>
-let private slowTransfer (slow: int -> int list -> int list) isFormerAsked =
+/// <param name="viaOldLeader">False: the target's request for a vote does not reach the former leader.</param>
+let private slowTransfer (slow: int -> int list -> int list) viaOldLeader =
     let site = started 1
-    let former = leaderOf site 1
-    let term = site.Group(former, 1).View.Term
-    let target = site.Nodes |> List.except [ former ] |> List.head
+    let oldLeader = leaderOf site 1
+    let term = site.Group(oldLeader, 1).View.Term
+    let target = site.Nodes |> List.except [ oldLeader ] |> List.head
 
     let step nodes =
         List.iter site.Step nodes
         site.Deliver()
 
-    site.Group(former, 1).TransferLeadership target
-    step [ former ]
-    site.Delivers <- fun from receiver -> isFormerAsked || (from, receiver) <> (target, former)
+    site.Group(oldLeader, 1).TransferLeadership target
+    step [ oldLeader ]
+    site.CanDeliver <- fun from receiver -> viaOldLeader || (from, receiver) <> (target, oldLeader)
     step [ target ]
     Expect.equal (site.Group(target, 1).View.Term) (term + 1L) "the target's term"
     // The requests for votes are sent after the sync.
     step [ target ]
-    site.Delivers <- fun _ _ -> true
+    site.CanDeliver <- fun _ _ -> true
 
     for _ in 1..14 do
         site.Clock.Advance 50L
@@ -128,7 +128,7 @@ let private silent node =
 /// A frame of group 1.
 let private frameWith number message (contents: ReadOnlyMemory<byte> array) =
     let body = ArrayBufferWriter<byte>()
-    body.Write(ReadOnlySpan(Array.zeroCreate<byte> FrameHeader.Bytes))
+    body.Write(ReadOnlySpan(Array.zeroCreate<byte> FrameHeader.EncodedBytes))
     Frame.WriteMessage(body, 1L, message, ReadOnlySpan contents)
     let bytes = body.WrittenSpan.ToArray()
     let header = FrameHeader(FrameFlags.None, 5UL, number, 0UL, 0L)
@@ -155,63 +155,63 @@ let tests =
               for group in led do
                   propose site group 7L
 
-              let syncs, frames = site.Syncs, site.Frames
+              let syncs, frames = site.SyncCount, site.FrameCount
               site.Step 1
-              Expect.equal (site.Syncs - syncs) 1 $"syncs for {led.Length} entries"
+              Expect.equal (site.SyncCount - syncs) 1 $"syncs for {led.Length} entries"
               site.Deliver()
-              Expect.isLessThanOrEqual (site.Frames - frames) 4 "frames to two nodes, before and after the sync"
+              Expect.isLessThanOrEqual (site.FrameCount - frames) 4 "frames to two nodes, before and after the sync"
               site.Settle()
 
               for group in led do
-                  Expect.equal (agree site group) [ 0L; 7L ] "the log")
+                  Expect.equal (expectConverged site group) [ 0L; 7L ] "the log")
 
           testCase "a write takes six frames: its entry, two acknowledgements, and its commit" (fun () ->
               let site = started 1
               site.Settle()
-              let frames = site.Frames
+              let frames = site.FrameCount
               propose site 1 7L
               site.Settle()
-              Expect.equal (site.Frames - frames) 6 "frames"
-              Expect.equal (agree site 1) [ 0L; 7L ] "the log")
+              Expect.equal (site.FrameCount - frames) 6 "frames"
+              Expect.equal (expectConverged site 1) [ 0L; 7L ] "the log")
 
           testCase "an idle site sends the same frames for one group and for a hundred" (fun () ->
               let idle count =
                   let site = started count
                   site.Run 1000
-                  let frames, syncs = site.Frames, site.Syncs
+                  let frames, syncs = site.FrameCount, site.SyncCount
                   site.Run 10_000
-                  Expect.equal site.Syncs syncs "nothing is written"
-                  site.Frames - frames
+                  Expect.equal site.SyncCount syncs "nothing is written"
+                  site.FrameCount - frames
 
               Expect.equal (idle 100) (idle 1) "frames in ten seconds")
 
           testCase "an idle node sleeps from one heartbeat to the next, and ticks more often when its leaders are silent" (fun () ->
               let site = started 100
 
-              let longestSleep () =
+              let maxSleep () =
                   List.max
                       [ for _ in 1..10 do
                             site.Run 50
                             site.UntilTick 1 ]
 
-              Expect.isGreaterThan (longestSleep ()) (options.HeartbeatInterval * 0.9) "idle"
-              site.Delivers <- fun _ target -> target <> 1
+              Expect.isGreaterThan (maxSleep ()) (options.HeartbeatInterval * 0.9) "idle"
+              site.CanDeliver <- fun _ target -> target <> 1
               site.Run 1500
-              Expect.isLessThanOrEqual (longestSleep ()) (options.HeartbeatInterval / 4.) "without leaders")
+              Expect.isLessThanOrEqual (maxSleep ()) (options.HeartbeatInterval / 4.) "without leaders")
 
           testCase "nodes whose heartbeats were apart fall into step" (fun () ->
               let site = started 3
 
               for group in site.Groups do
-                  site.Group(leaderOf site group, group).ConfirmAsync() |> ignore
+                  site.Group(leaderOf site group, group).ConfirmLeadershipAsync() |> ignore
                   site.Run 50
 
               site.Run 1000
 
               let hasFrames _ =
-                  let before = site.Frames
+                  let before = site.FrameCount
                   site.Run 50
-                  site.Frames > before
+                  site.FrameCount > before
 
               Expect.isLessThanOrEqual (List.filter hasFrames [ 1..40 ]).Length 10 "moments with frames in ten intervals")
 
@@ -224,7 +224,7 @@ let tests =
               let frames =
                   [ for content in contents do
                         Buffers.BuffersExtensions.Write(buffer, ReadOnlySpan content)
-                        buffer.Take() ]
+                        buffer.TakeFrame() ]
 
               Expect.isTrue (frames |> List.map _.ToArray() = contents) "the frames")
 
@@ -232,28 +232,28 @@ let tests =
               let site = started 100
               let led = site.Groups |> List.filter (fun group -> leaderOf site group = 1)
               // Heartbeats that are almost due join the first round.
-              site.Group(1, led.Head).ConfirmAsync() |> ignore
+              site.Group(1, led.Head).ConfirmLeadershipAsync() |> ignore
               site.Settle()
-              let waiting = [ for group in led -> site.Group(1, group).ConfirmAsync() ]
-              let frames = site.Frames
+              let waiting = [ for group in led -> site.Group(1, group).ConfirmLeadershipAsync() ]
+              let frames = site.FrameCount
               site.Step 1
-              Expect.all waiting (fun one -> not one.IsCompleted) "nobody has answered yet"
+              Expect.all waiting (fun barrier -> not barrier.IsCompleted) "nobody has answered yet"
               site.Settle()
-              Expect.all waiting (fun one -> one.IsCompletedSuccessfully && one.Result) "confirmed"
-              Expect.isLessThanOrEqual (site.Frames - frames) 6 "frames")
+              Expect.all waiting (fun barrier -> barrier.IsCompletedSuccessfully && barrier.Result) "confirmed"
+              Expect.isLessThanOrEqual (site.FrameCount - frames) 6 "frames")
 
           testCase "a leader that is cut off confirms nothing and steps down, and the others elect another one" (fun () ->
               let site = started 1
-              let former = leaderOf site 1
-              let others = site.Nodes |> List.except [ former ]
-              site.Delivers <- fun from target -> from <> former && target <> former
-              let reading = site.Group(former, 1).ConfirmAsync()
+              let oldLeader = leaderOf site 1
+              let others = site.Nodes |> List.except [ oldLeader ]
+              site.CanDeliver <- fun from target -> from <> oldLeader && target <> oldLeader
+              let reading = site.Group(oldLeader, 1).ConfirmLeadershipAsync()
               site.Run 4000
               Expect.isTrue (reading.IsCompletedSuccessfully && not reading.Result) "the read is refused"
-              Expect.isFalse (site.Group(former, 1).View.IsReady) "it does not lead"
+              Expect.isFalse (site.Group(oldLeader, 1).View.IsReadyLeader) "it does not lead"
               let next = site.Leader(1, others)
-              Expect.isTrue (next.IsSome && next <> Some former) "the next leader"
-              site.Delivers <- fun _ _ -> true
+              Expect.isTrue (next.IsSome && next <> Some oldLeader) "the next leader"
+              site.CanDeliver <- fun _ _ -> true
               site.Run 1000
               Expect.equal (leaderOf site 1) next.Value "it stays when the former one is back")
 
@@ -265,50 +265,50 @@ let tests =
           testCase "nodes that hear nothing know no leader, until they hear from it again" (fun () ->
               let site = started 1
               let leader = leaderOf site 1
-              site.Delivers <- fun _ _ -> false
+              site.CanDeliver <- fun _ _ -> false
               site.Run 4000
               Expect.all site.Nodes (fun node -> site.Group(node, 1).View.Leader = 0) "nobody leads"
-              site.Delivers <- fun _ _ -> true
+              site.CanDeliver <- fun _ _ -> true
               site.Run 4000
               let next = leaderOf site 1
               Expect.all site.Nodes (fun node -> site.Group(node, 1).View.Leader = next) $"the leader, which was {leader}")
 
           testCase "a message with the maximum term moves a group's term only a little" (fun () ->
               let loop = ConsensusLoop(1, [ silent 2; silent 3 ], options, Clock(), ignore)
-              let core = RaftCore(1, HardState(1L, 0), LogIndex(0L, 0L, Membership(NodeSet.Of [ 1; 2; 3 ]), []), 0L, loop.CoreOptions)
+              let core = RaftCore(1, HardState(1L, 0), LogTermIndex(0L, 0L, Membership(NodeSet.Of [ 1; 2; 3 ]), []), 0L, loop.CoreOptions)
               let group = loop.Add(1L, core, Replica(1, 1L))
 
               for number in 1L .. 3L do
-                  loop.Receive(2, frame number (Message(MessageKind.Vote, 2, 1, TermBound.Greatest)))
+                  loop.Receive(2, frame number (Message(MessageKind.Vote, 2, 1, TermBound.MaxTerm)))
                   loop.Step()
-                  Expect.equal group.View.Term (1L + number * TermBound.Step) "the term")
+                  Expect.equal group.View.Term (1L + number * TermBound.MaxIncrease) "the term")
 
           testCase "a member that needs a snapshot is told again, because it may have failed to fetch one" (fun () ->
               let site = started 1
               let leader = leaderOf site 1
-              let away = site.Nodes |> List.except [ leader ] |> List.head
-              site.Delivers <- fun from target -> from <> away && target <> away
+              let offline = site.Nodes |> List.except [ leader ] |> List.head
+              site.CanDeliver <- fun from target -> from <> offline && target <> offline
 
               for number in 1L .. 5L do
                   propose site 1 number
                   site.Settle()
 
-              let compacting = site.Group(leader, 1).RunAsync(fun core -> core.Compact core.Commit)
+              let compacting = site.Group(leader, 1).RunAsync(fun core -> core.Compact core.CommitIndex)
               site.Settle()
               compacting.GetAwaiter().GetResult()
-              site.Delivers <- fun _ _ -> true
+              site.CanDeliver <- fun _ _ -> true
               site.Run 5000
-              Expect.isGreaterThan (site.Replica(away, 1).Offers) 2 "offers in five seconds"
+              Expect.isGreaterThan (site.Replica(offline, 1).SnapshotOfferCount) 2 "offers in five seconds"
               Expect.equal (leaderOf site 1) leader "it leads all the time")
 
           testCase "a leader's group that stops has a successor, although its node goes on" (fun () ->
               let site = started 1
-              let former = leaderOf site 1
-              let stopping = site.Group(former, 1).RemoveAsync()
+              let oldLeader = leaderOf site 1
+              let stopping = site.Group(oldLeader, 1).RemoveAsync()
               site.Run 3000
               stopping.GetAwaiter().GetResult()
-              let next = site.Leader(1, List.except [ former ] site.Nodes)
-              Expect.isTrue (next.IsSome && next <> Some former) $"the next leader: {next}")
+              let next = site.Leader(1, List.except [ oldLeader ] site.Nodes)
+              Expect.isTrue (next.IsSome && next <> Some oldLeader) $"the next leader: {next}")
 
           testCase "leaders stay while other nodes are too slow for the entries of all groups" (fun () ->
               let site = LoopSite(60, optionsWith 500L true)
@@ -326,21 +326,25 @@ let tests =
               site.Run 5000
 
               for group in site.Groups do
-                  Expect.equal (List.last (agree site group)) 100L "the last entry")
+                  Expect.equal (List.last (expectConverged site group)) 100L "the last entry")
 
           testCase "a frame with an entry that cannot be read is refused" (fun () ->
               let message = Message(MessageKind.Append, 2, 1, 1L, Entries = ImmutableArray.Create(EntryHeader 1L))
-              let whole = frameWith 1L message [| ReadOnlyMemory [| 1uy |] |]
+              let validFrame = frameWith 1L message [| ReadOnlyMemory [| 1uy |] |]
               let loopWith isEntry = ConsensusLoop(1, [ silent 2 ], optionsWith 1000L isEntry, Clock(), ignore)
-              (loopWith true).Receive(2, whole)
-              Expect.throwsT<IO.InvalidDataException> (fun () -> (loopWith false).Receive(2, whole)) "refused")
+              (loopWith true).Receive(2, validFrame)
+              Expect.throwsT<IO.InvalidDataException> (fun () -> (loopWith false).Receive(2, validFrame)) "refused")
 
           testCase "malformed frames are refused" (fun () ->
               let loop = ConsensusLoop(1, [ silent 2 ], options, Clock(), ignore)
-              let whole = (frame 1L (Message(MessageKind.Vote, 2, 1, 5L))).ToArray()
+              let validFrame = (frame 1L (Message(MessageKind.Vote, 2, 1, 5L))).ToArray()
 
               for bytes in
-                  [ [||]; [| 9uy |]; Array.truncate 20 whole; Array.truncate (whole.Length - 1) whole; Array.append whole [| 1uy |] ] do
+                  [ [||]
+                    [| 9uy |]
+                    Array.truncate 20 validFrame
+                    Array.truncate (validFrame.Length - 1) validFrame
+                    Array.append validFrame [| 1uy |] ] do
                   Expect.throwsT<IO.InvalidDataException> (fun () -> loop.Receive(2, ReadOnlyMemory bytes)) $"{bytes.Length} bytes")
 
           for number in 1 .. Scale.pick 8 200 do

@@ -13,41 +13,41 @@ let private budget =
           <| fun () ->
               task {
                   let budget = ByteBudget 100L
-                  do! budget.TakeAsync(60L, CancellationToken.None)
-                  let large = budget.TakeAsync(50L, CancellationToken.None).AsTask()
-                  let small = budget.TakeAsync(10L, CancellationToken.None).AsTask()
+                  do! budget.ReserveAsync(60L, CancellationToken.None)
+                  let large = budget.ReserveAsync(50L, CancellationToken.None).AsTask()
+                  let small = budget.ReserveAsync(10L, CancellationToken.None).AsTask()
                   Expect.isFalse large.IsCompleted "does not fit"
                   Expect.isFalse small.IsCompleted "would fit, but came later"
                   budget.Release 60L
-                  do! soon large
-                  do! soon small
-                  Expect.equal budget.Taken 60L "both are taken"
+                  do! await large
+                  do! await small
+                  Expect.equal budget.ReservedBytes 60L "both are taken"
               }
 
           taskCase "grants a request above the limit if nothing else is taken"
           <| fun () ->
               task {
                   let budget = ByteBudget 100L
-                  do! budget.TakeAsync(1000L, CancellationToken.None)
-                  let next = budget.TakeAsync(1L, CancellationToken.None).AsTask()
+                  do! budget.ReserveAsync(1000L, CancellationToken.None)
+                  let next = budget.ReserveAsync(1L, CancellationToken.None).AsTask()
                   Expect.isFalse next.IsCompleted "waits for the large one"
                   budget.Release 1000L
-                  do! soon next
+                  do! await next
               }
 
           taskCase "drops cancelled requests, and serves the next"
           <| fun () ->
               task {
                   let budget = ByteBudget 100L
-                  do! budget.TakeAsync(80L, CancellationToken.None)
+                  do! budget.ReserveAsync(80L, CancellationToken.None)
                   use source = new CancellationTokenSource()
-                  let cancelled = budget.TakeAsync(90L, source.Token).AsTask()
-                  let next = budget.TakeAsync(20L, CancellationToken.None).AsTask()
+                  let cancelled = budget.ReserveAsync(90L, source.Token).AsTask()
+                  let next = budget.ReserveAsync(20L, CancellationToken.None).AsTask()
                   source.Cancel()
-                  do! soon next
-                  do! ended cancelled
+                  do! await next
+                  do! awaitCompletion cancelled
                   Expect.isTrue cancelled.IsCanceled "cancelled"
-                  Expect.equal budget.Taken 100L "only what was granted is taken"
+                  Expect.equal budget.ReservedBytes 100L "only what was granted is taken"
               } ]
 
 let tests = testList "RaftLogStore" [ budget ]

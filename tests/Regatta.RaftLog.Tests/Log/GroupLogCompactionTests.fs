@@ -17,9 +17,9 @@ let private cutting =
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 5L
-                  let! _ = soonResult (log.AppendAsLeader(1L, payload 6L))
+                  let! _ = awaitResult (log.AppendAsLeader(1L, payload 6L))
                   Expect.throws (fun () -> log.Entries.CompactAsync(6L, 0L) |> ignore) "entry 6 is not committed"
-                  Expect.equal log.Entries.Bounds.First 1L "nothing was cut"
+                  Expect.equal log.Entries.Bounds.FirstIndex 1L "nothing was cut"
               }
 
           taskCase "deletes entries and stores the snapshot index in one group commit"
@@ -33,12 +33,12 @@ let private cutting =
                           use log = new GroupFixture(directory.Path, Some gate)
                           do! committed log 2L 8L
                           let before = gate.GroupCommits
-                          do! soon (log.Entries.CompactAsync(5L, 0L))
+                          do! await (log.Entries.CompactAsync(5L, 0L))
                           Expect.equal gate.GroupCommits (before + 1) "one round"
-                          do! soon (log.Entries.CompactAsync(5L, 0L))
-                          do! soon (log.Entries.CompactAsync(4L, 0L))
+                          do! await (log.Entries.CompactAsync(5L, 0L))
+                          do! await (log.Entries.CompactAsync(4L, 0L))
                           Expect.equal gate.GroupCommits (before + 1) "nothing more to cut"
-                          Expect.equal log.Entries.Bounds.First 6L "first entry"
+                          Expect.equal log.Entries.Bounds.FirstIndex 6L "first entry"
                       }
 
                   use failStop = new FailStop()
@@ -55,8 +55,8 @@ let private cutting =
                   )
 
                   Expect.sequenceEqual left [ 6L; 7L; 8L ] "entries on disk"
-                  let hard = store.ReadHardState(7L).Value
-                  Expect.equal (hard.SnapshotIndex, hard.SnapshotTerm) (5L, 2L) "the cut"
+                  let hardState = store.ReadHardState(7L).Value
+                  Expect.equal (hardState.SnapshotIndex, hardState.SnapshotTerm) (5L, 2L) "the cut"
               }
 
           taskCase "retains the requested bytes"
@@ -64,15 +64,15 @@ let private cutting =
               task {
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
 
                   for index in 1L .. 100L do
-                      let! _ = soonResult (log.AppendAsLeader(1L, large index 20_000))
+                      let! _ = awaitResult (log.AppendAsLeader(1L, large index 20_000))
                       ()
 
-                  let! _ = soonResult (log.Commit 100L)
-                  do! soon (log.Entries.CompactAsync(80L, 500_000L))
-                  let left = 80L - log.Entries.Bounds.First + 1L
+                  let! _ = awaitResult (log.Commit 100L)
+                  do! await (log.Entries.CompactAsync(80L, 500_000L))
+                  let left = 80L - log.Entries.Bounds.FirstIndex + 1L
                   Expect.isGreaterThanOrEqual (left * 20_000L) 500_000L "at least so many bytes below the flushed index"
                   Expect.isLessThan (left * 20_000L) 700_000L "and not many more"
               }
@@ -86,7 +86,7 @@ let private cutting =
                   Expect.isGreaterThan log.Entries.Bounds.Bytes 0L "five entries"
                   Expect.isGreaterThan (log.Entries.BytesAfter 4L) 0L "behind the fourth"
                   Expect.equal (log.Entries.BytesAfter 5L) 0L "behind the last"
-                  do! soon (log.Entries.CompactAsync(5L, 0L))
+                  do! await (log.Entries.CompactAsync(5L, 0L))
                   Expect.equal log.Entries.Bounds.Bytes 0L "none"
               } ]
 

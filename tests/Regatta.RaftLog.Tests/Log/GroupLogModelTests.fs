@@ -15,30 +15,30 @@ let private random =
         task {
             match random.Next 10 with
             | 0 ->
-                do! soon (log.UpdateTerm(log.Trail.Term + 1L))
+                do! await (log.UpdateTerm(log.PersistentState.Term + 1L))
                 return commit, snapshotIndex
             | 1
             | 2 when model.Count > 0 ->
                 let upTo = commit + int64 (random.Next(int (int64 model.Count - commit) + 1))
-                let! _ = soonResult (log.Commit upTo)
+                let! _ = awaitResult (log.Commit upTo)
                 return max commit upTo, snapshotIndex
             | 3 when commit > snapshotIndex ->
                 let through = snapshotIndex + int64 (random.Next(int (commit - snapshotIndex) + 1))
-                do! soon (log.Entries.CompactAsync(through, 0L))
+                do! await (log.Entries.CompactAsync(through, 0L))
                 return commit, max snapshotIndex through
             | 4
             | 5 when int64 model.Count > commit ->
                 // Another leader replaces a part of what is not committed.
                 let start = commit + 1L + int64 (random.Next(int (int64 model.Count - commit)))
-                do! soon (log.UpdateTerm(log.Trail.Term + 1L))
-                let items = [ for _ in 0 .. random.Next 4 -> log.Trail.Term, large (random.NextInt64()) (random.Next 300) ]
-                do! soon (log.AppendFromLeader(start, items))
+                do! await (log.UpdateTerm(log.PersistentState.Term + 1L))
+                let items = [ for _ in 0 .. random.Next 4 -> log.PersistentState.Term, large (random.NextInt64()) (random.Next 300) ]
+                do! await (log.AppendFromLeader(start, items))
                 model.RemoveRange(int start - 1, model.Count - int start + 1)
                 model.AddRange items
                 return commit, snapshotIndex
             | _ ->
-                let items = [ for _ in 0 .. random.Next 4 -> log.Trail.Term, large (random.NextInt64()) (random.Next 300) ]
-                do! soon (log.AppendFromLeader(int64 model.Count + 1L, items))
+                let items = [ for _ in 0 .. random.Next 4 -> log.PersistentState.Term, large (random.NextInt64()) (random.Next 300) ]
+                do! await (log.AppendFromLeader(int64 model.Count + 1L, items))
                 model.AddRange items
                 return commit, snapshotIndex
         }
@@ -63,36 +63,36 @@ let private random =
                     let snapshotTerm = if snapshotIndex = 0L then 0L else fst model[int snapshotIndex - 1]
                     let gate = WriteGate()
                     use log = new GroupFixture(directory.Path, Some gate, options, appliedAt snapshotIndex snapshotTerm)
-                    Expect.equal log.Trail.LastEntryIndex (int64 model.Count) $"{name}: last"
-                    Expect.equal log.Trail.Term term $"{name}: term"
+                    Expect.equal log.PersistentState.LastEntryIndex (int64 model.Count) $"{name}: last"
+                    Expect.equal log.PersistentState.Term term $"{name}: term"
 
                     if term = 0L then
                         term <- 1L
-                        do! soon (log.UpdateTerm term)
+                        do! await (log.UpdateTerm term)
 
                     // What is committed is not stored: a leader finds it out again.
-                    let! _ = soonResult (log.Commit commit)
+                    let! _ = awaitResult (log.Commit commit)
 
                     for _ in 1 .. random.Next 25 do
                         let! nextCommit, nextSnapshotIndex = step random log model commit snapshotIndex
                         commit <- nextCommit
                         snapshotIndex <- nextSnapshotIndex
-                        term <- log.Trail.Term
+                        term <- log.PersistentState.Term
 
                     for index in snapshotIndex + 1L .. int64 model.Count do
-                        let! given = soonResult (log.Read(index, index))
+                        let! read = awaitResult (log.Read(index, index))
 
-                        let expected = Seq.skip (int index - 1) model |> Seq.truncate given.Terms.Length |> List.ofSeq
-                        Expect.isNonEmpty given.Terms $"{name}: entry {index} at least"
-                        Expect.equal (List.zip given.Terms given.Payloads) expected $"{name}: from entry {index} on"
+                        let expected = Seq.skip (int index - 1) model |> Seq.truncate read.Terms.Length |> List.ofSeq
+                        Expect.isNonEmpty read.Terms $"{name}: entry {index} at least"
+                        Expect.equal (List.zip read.Terms read.Payloads) expected $"{name}: from entry {index} on"
 
                     if random.Next 2 = 0 then
                         // A crash: this append was never synced, so it was never acknowledged, and it is gone.
                         gate.Close()
                         let lost = log.AppendFromLeader(int64 model.Count + 1L, [ term, large 1L 100 ])
-                        do! soon gate.Reached
+                        do! await gate.Reached
                         gate.Fail(IOException "crash")
-                        do! ended lost
+                        do! awaitCompletion lost
                         Expect.isTrue lost.IsFaulted $"{name}: not acknowledged"
         }
 

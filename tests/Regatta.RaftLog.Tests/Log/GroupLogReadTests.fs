@@ -19,8 +19,8 @@ let private reading =
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
-                  let! given = soonResult (log.Read(4L, 3L))
-                  Expect.equal given { Snapshot = None; Terms = []; Payloads = [] } "nothing"
+                  let! read = awaitResult (log.Read(4L, 3L))
+                  Expect.equal read { Snapshot = None; Terms = []; Payloads = [] } "nothing"
               }
 
           taskCase "a read may return entries after the range, so that a lagging member gets them in one message"
@@ -29,8 +29,8 @@ let private reading =
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 9L
-                  let! given = soonResult (log.Read(3L, 4L))
-                  Expect.equal given.Payloads.Length 7 "from 3 to 9"
+                  let! read = awaitResult (log.Read(3L, 4L))
+                  Expect.equal read.Payloads.Length 7 "from 3 to 9"
               }
 
           taskCase "a range beyond the end is refused"
@@ -42,7 +42,7 @@ let private reading =
                   let mutable refused = false
 
                   try
-                      let! _ = soonResult (log.Read(3L, 4L))
+                      let! _ = awaitResult (log.Read(3L, 4L))
                       ()
                   with :? ArgumentOutOfRangeException ->
                       refused <- true
@@ -59,18 +59,18 @@ let private reading =
                       task {
                           use log = new GroupFixture(directory.Path)
                           do! committed log 3L 10L
-                          do! soon (log.Entries.CompactAsync(6L, 0L))
+                          do! await (log.Entries.CompactAsync(6L, 0L))
 
                           for first in [ 1L; 6L ] do
-                              let! given = soonResult (log.Read(first, 10L))
-                              Expect.equal given { Snapshot = Some 6L; Terms = [ 3L ]; Payloads = [ [||] ] } $"from {first}"
+                              let! read = awaitResult (log.Read(first, 10L))
+                              Expect.equal read { Snapshot = Some 6L; Terms = [ 3L ]; Payloads = [ [||] ] } $"from {first}"
                       }
 
                   use log = new GroupFixture(directory.Path, None, smallLog, appliedAt 6L 3L)
-                  let! given = soonResult (log.Read(2L, 10L))
-                  Expect.equal given.Snapshot (Some 6L) "the cut outlives a restart"
-                  let! given = soonResult (log.Read(7L, 10L))
-                  Expect.equal given.Payloads [ for i in 7L .. 10L -> payload i ] "and so does what is behind it"
+                  let! read = awaitResult (log.Read(2L, 10L))
+                  Expect.equal read.Snapshot (Some 6L) "the cut outlives a restart"
+                  let! read = awaitResult (log.Read(7L, 10L))
+                  Expect.equal read.Payloads [ for i in 7L .. 10L -> payload i ] "and so does what is behind it"
               }
 
           taskCase "a read returns at most about 4 MiB, and at least one entry"
@@ -79,22 +79,22 @@ let private reading =
                   use directory = new TemporaryDirectory()
                   let options = RaftLogOptions(TailCacheBytes = 1L, MaxPendingBytes = 100_000_000L)
                   use log = new GroupFixture(directory.Path, None, options, nothingApplied)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
 
                   for index in 1L .. 10L do
-                      let! _ = soonResult (log.AppendAsLeader(1L, large index (if index = 9L then 6_000_000 else 1_000_000)))
+                      let! _ = awaitResult (log.AppendAsLeader(1L, large index (if index = 9L then 6_000_000 else 1_000_000)))
                       ()
 
                   let check (where: string) =
                       task {
-                          let! given = soonResult (log.Read(1L, 10L))
-                          Expect.equal given.Payloads.Length 4 $"{where}: four of one million bytes"
-                          let! given = soonResult (log.Read(9L, 10L))
-                          Expect.equal [ for p in given.Payloads -> p.Length ] [ 6_000_000 ] $"{where}: a large one comes alone"
+                          let! read = awaitResult (log.Read(1L, 10L))
+                          Expect.equal read.Payloads.Length 4 $"{where}: four of one million bytes"
+                          let! read = awaitResult (log.Read(9L, 10L))
+                          Expect.equal [ for p in read.Payloads -> p.Length ] [ 6_000_000 ] $"{where}: a large one comes alone"
                       }
 
                   do! check "from memory"
-                  let! _ = soonResult (log.Commit 10L)
+                  let! _ = awaitResult (log.Commit 10L)
                   do! check "from disk"
               }
 
@@ -106,16 +106,16 @@ let private reading =
                   use log = new GroupFixture(directory.Path, None, options, nothingApplied)
 
                   for term in 1L .. 20L do
-                      do! soon (log.UpdateTerm term)
-                      let! _ = soonResult (log.AppendAsLeader(term, payload term))
+                      do! await (log.UpdateTerm term)
+                      let! _ = awaitResult (log.AppendAsLeader(term, payload term))
                       ()
 
-                  let! _ = soonResult (log.Commit 15L)
-                  do! soon (log.Entries.CompactAsync(5L, 0L))
+                  let! _ = awaitResult (log.Commit 15L)
+                  do! await (log.Entries.CompactAsync(5L, 0L))
 
                   for index in 5L .. 20L do
-                      let! given = soonResult (log.Read(index, index, true))
-                      Expect.equal given.Terms [ index ] $"term of entry {index}"
+                      let! read = awaitResult (log.Read(index, index, true))
+                      Expect.equal read.Terms [ index ] $"term of entry {index}"
               }
 
           taskCase "entries that left memory are read from disk"
@@ -124,15 +124,15 @@ let private reading =
                   use directory = new TemporaryDirectory()
                   let options = RaftLogOptions(TailCacheBytes = 2_000L)
                   use log = new GroupFixture(directory.Path, None, options, nothingApplied)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
 
                   for index in 1L .. 100L do
-                      let! _ = soonResult (log.AppendAsLeader(1L, large index 200))
-                      let! _ = soonResult (log.Commit index)
+                      let! _ = awaitResult (log.AppendAsLeader(1L, large index 200))
+                      let! _ = awaitResult (log.Commit index)
                       ()
 
-                  let! given = soonResult (log.Read(1L, 100L))
-                  Expect.equal given.Payloads [ for i in 1L .. 100L -> large i 200 ] "all entries"
+                  let! read = awaitResult (log.Read(1L, 100L))
+                  Expect.equal read.Payloads [ for i in 1L .. 100L -> large i 200 ] "all entries"
 
                   Expect.equal
                       [ for e in log.Entries.ReadCommitted(3L, 500L) -> e.Payload.ToArray() ]
@@ -146,15 +146,15 @@ let private reading =
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 1L 3L
-                  let second = log.Trail.WaitForApplyAsync(2L, CancellationToken.None).AsTask()
-                  let next = log.Trail.WaitForApplyAsync(CancellationToken.None).AsTask()
+                  let second = log.PersistentState.WaitForApplyAsync(2L, CancellationToken.None).AsTask()
+                  let next = log.PersistentState.WaitForApplyAsync(CancellationToken.None).AsTask()
                   Expect.isFalse second.IsCompleted "committed, but not applied"
                   log.Progress.Advance(1L, 1L)
-                  do! soon next
+                  do! await next
                   Expect.isFalse second.IsCompleted "entry 2 is not applied"
                   log.Progress.Advance(2L, 2L)
-                  do! soon second
-                  do! soon (log.Trail.WaitForApplyAsync(1L, CancellationToken.None).AsTask())
+                  do! await second
+                  do! await (log.PersistentState.WaitForApplyAsync(1L, CancellationToken.None).AsTask())
               }
 
           taskCase "waiting for apply can be cancelled, and fails when the group stops"
@@ -163,11 +163,11 @@ let private reading =
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
                   use source = new CancellationTokenSource()
-                  let cancelled = log.Trail.WaitForApplyAsync(5L, source.Token).AsTask()
-                  let waiting = log.Trail.WaitForApplyAsync(5L, CancellationToken.None).AsTask()
+                  let cancelled = log.PersistentState.WaitForApplyAsync(5L, source.Token).AsTask()
+                  let waiting = log.PersistentState.WaitForApplyAsync(5L, CancellationToken.None).AsTask()
                   let revision = log.Progress.WaitForRevisionAsync(5L, CancellationToken.None).AsTask()
                   source.Cancel()
-                  do! ended cancelled
+                  do! awaitCompletion cancelled
                   Expect.isTrue cancelled.IsCanceled "cancelled"
                   Expect.isFalse waiting.IsCompleted "the other one waits on"
                   log.Progress.Fail(IOException "over")

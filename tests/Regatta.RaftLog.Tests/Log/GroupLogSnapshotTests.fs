@@ -14,13 +14,17 @@ let private snapshots =
               task {
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
-                  do! soon (log.UpdateTerm 3L)
+                  do! await (log.UpdateTerm 3L)
                   log.Flushed <- 9L
                   let! _ = failure (log.InstallSnapshot(10L, 3L))
-                  Expect.equal log.Trail.LastEntryIndex 0L "the log is as it was"
+                  Expect.equal log.PersistentState.LastEntryIndex 0L "the log is as it was"
                   log.Flushed <- 10L
-                  do! soon (log.InstallSnapshot(10L, 3L))
-                  Expect.equal (log.Trail.LastEntryIndex, log.Trail.LastCommittedEntryIndex) (10L, 10L) "the log goes on behind it"
+                  do! await (log.InstallSnapshot(10L, 3L))
+
+                  Expect.equal
+                      (log.PersistentState.LastEntryIndex, log.PersistentState.LastCommittedEntryIndex)
+                      (10L, 10L)
+                      "the log goes on behind it"
               }
 
           taskCase "keeps later entries if the log has the snapshot's last entry"
@@ -31,16 +35,16 @@ let private snapshots =
                   do!
                       task {
                           use log = new GroupFixture(directory.Path)
-                          do! soon (log.UpdateTerm 3L)
-                          do! soon (log.AppendFromLeader(1L, [ for i in 1L .. 8L -> 3L, payload i ]))
+                          do! await (log.UpdateTerm 3L)
+                          do! await (log.AppendFromLeader(1L, [ for i in 1L .. 8L -> 3L, payload i ]))
                           log.Flushed <- 5L
-                          do! soon (log.InstallSnapshot(5L, 3L))
-                          let! given = soonResult (log.Read(6L, 8L))
-                          Expect.equal given.Payloads [ for i in 6L .. 8L -> payload i ] "the tail"
+                          do! await (log.InstallSnapshot(5L, 3L))
+                          let! read = awaitResult (log.Read(6L, 8L))
+                          Expect.equal read.Payloads [ for i in 6L .. 8L -> payload i ] "the tail"
                       }
 
                   use log = new GroupFixture(directory.Path, None, smallLog, appliedAt 5L 3L)
-                  Expect.equal (log.Entries.Bounds.First, log.Trail.LastEntryIndex) (6L, 8L) "after a restart"
+                  Expect.equal (log.Entries.Bounds.FirstIndex, log.PersistentState.LastEntryIndex) (6L, 8L) "after a restart"
               }
 
           taskCase "drops later entries if the terms at the snapshot index differ"
@@ -51,18 +55,18 @@ let private snapshots =
                   do!
                       task {
                           use log = new GroupFixture(directory.Path)
-                          do! soon (log.UpdateTerm 3L)
-                          do! soon (log.AppendFromLeader(1L, [ for i in 1L .. 8L -> 3L, payload i ]))
-                          do! soon (log.UpdateTerm 4L)
+                          do! await (log.UpdateTerm 3L)
+                          do! await (log.AppendFromLeader(1L, [ for i in 1L .. 8L -> 3L, payload i ]))
+                          do! await (log.UpdateTerm 4L)
                           log.Flushed <- 5L
-                          do! soon (log.InstallSnapshot(5L, 4L))
-                          Expect.equal log.Trail.LastEntryIndex 5L "entries 6 to 8 are another history's"
-                          do! soon (log.AppendFromLeader(6L, [ 4L, payload 60L ]))
+                          do! await (log.InstallSnapshot(5L, 4L))
+                          Expect.equal log.PersistentState.LastEntryIndex 5L "entries 6 to 8 are another history's"
+                          do! await (log.AppendFromLeader(6L, [ 4L, payload 60L ]))
                       }
 
                   use log = new GroupFixture(directory.Path, None, smallLog, appliedAt 5L 4L)
-                  let! given = soonResult (log.Read(6L, 6L))
-                  Expect.equal (given.Terms, given.Payloads) ([ 4L ], [ payload 60L ]) "the new history goes on behind the snapshot"
+                  let! read = awaitResult (log.Read(6L, 6L))
+                  Expect.equal (read.Terms, read.Payloads) ([ 4L ], [ payload 60L ]) "the new history goes on behind the snapshot"
               }
 
           taskCase "that disagrees with a committed entry is refused"
@@ -71,10 +75,10 @@ let private snapshots =
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
                   do! committed log 3L 8L
-                  do! soon (log.UpdateTerm 4L)
+                  do! await (log.UpdateTerm 4L)
                   log.Flushed <- 8L
                   let! _ = failure (log.InstallSnapshot(5L, 4L))
-                  Expect.equal log.Trail.LastEntryIndex 8L "nothing was lost"
+                  Expect.equal log.PersistentState.LastEntryIndex 8L "nothing was lost"
               } ]
 
 let tests = testList "GroupLog" [ snapshots ]

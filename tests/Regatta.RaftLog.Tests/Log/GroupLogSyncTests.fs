@@ -10,14 +10,14 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.RaftLog.Tests.GroupLogEntries
 
 /// A leader's first entry could not be synced, and its commit has failed for that.
-let private behindFailedSync (body: GroupFixture -> exn -> Task<unit>) =
+let private afterFailedSync (body: GroupFixture -> exn -> Task<unit>) =
     task {
         use directory = new TemporaryDirectory()
         let gate = WriteGate()
         use log = new GroupFixture(directory.Path, Some gate)
-        do! soon (log.UpdateTerm 1L)
+        do! await (log.UpdateTerm 1L)
         gate.Close()
-        let! _ = soonResult (log.AppendAsLeader(1L, payload 1L))
+        let! _ = awaitResult (log.AppendAsLeader(1L, payload 1L))
         let commit = log.Commit 1L
         gate.Fail(IOException "no sync")
         let! cause = failure commit
@@ -33,14 +33,14 @@ let private appending =
                   use directory = new TemporaryDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
                   gate.Close()
                   let append = log.AppendFromLeader(1L, [ 1L, payload 1L; 1L, payload 2L ])
-                  do! soon gate.Reached
+                  do! await gate.Reached
                   Expect.isFalse append.IsCompleted "not before the sync"
-                  Expect.equal log.Trail.LastEntryIndex 2L "the entries are in the log already"
+                  Expect.equal log.PersistentState.LastEntryIndex 2L "the entries are in the log already"
                   gate.Open()
-                  do! soon append
+                  do! await append
               }
 
           taskCase "an append without entries acknowledges the previous entry, so it waits for its sync"
@@ -49,15 +49,15 @@ let private appending =
                   use directory = new TemporaryDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
                   gate.Close()
                   let append = log.AppendFromLeader(1L, [ 1L, payload 1L ])
-                  do! soon gate.Reached
+                  do! await gate.Reached
                   let empty = log.AppendFromLeader(2L, [])
                   Expect.isFalse empty.IsCompleted "entry 1 is not synced"
                   gate.Open()
-                  do! soon empty
-                  do! soon append
+                  do! await empty
+                  do! await append
               }
 
           taskCase "existing entries are acknowledged only when they are synced"
@@ -66,15 +66,15 @@ let private appending =
                   use directory = new TemporaryDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
                   gate.Close()
                   let first = log.AppendFromLeader(1L, [ 1L, payload 1L; 1L, payload 2L ])
-                  do! soon gate.Reached
+                  do! await gate.Reached
                   let again = log.AppendFromLeader(1L, [ 1L, payload 1L; 1L, payload 2L ])
                   Expect.isFalse again.IsCompleted "the copy here is not synced"
                   gate.Open()
-                  do! soon first
-                  do! soon again
+                  do! await first
+                  do! await again
                   Expect.equal gate.GroupCommits 2 "term, entries; the repeated message wrote nothing"
               }
 
@@ -84,38 +84,38 @@ let private appending =
                   use directory = new TemporaryDirectory()
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
                   gate.Close()
-                  let! index = soonResult (log.AppendAsLeader(1L, payload 1L))
+                  let! index = awaitResult (log.AppendAsLeader(1L, payload 1L))
                   Expect.equal index 1L "appended"
-                  Expect.equal log.Trail.LastEntryIndex 1L "it counts"
-                  do! soon gate.Reached
+                  Expect.equal log.PersistentState.LastEntryIndex 1L "it counts"
+                  do! await gate.Reached
                   let commit = log.Commit 1L
                   Expect.isFalse commit.IsCompleted "not committed on a promise"
-                  Expect.equal log.Trail.LastCommittedEntryIndex 0L "commit index"
+                  Expect.equal log.PersistentState.LastCommittedEntryIndex 0L "commit index"
                   gate.Open()
-                  let! count = soonResult commit
+                  let! count = awaitResult commit
                   Expect.equal count 1L "one entry committed"
-                  Expect.equal log.Trail.LastCommittedEntryIndex 1L "commit index"
+                  Expect.equal log.PersistentState.LastCommittedEntryIndex 1L "commit index"
               }
 
           taskCase "a commit whose sync fails throws, and the commit index stays"
           <| fun () ->
-              behindFailedSync (fun log cause ->
+              afterFailedSync (fun log cause ->
                   task {
                       Expect.stringContains cause.Message "no sync" "the cause"
-                      Expect.equal log.Trail.LastCommittedEntryIndex 0L "nothing is committed"
-                      let! _ = soonResult log.FailStop.Failure
+                      Expect.equal log.PersistentState.LastCommittedEntryIndex 0L "nothing is committed"
+                      let! _ = awaitResult log.FailStop.Failure
                       ()
                   })
 
           taskCase "after a failed sync a leader has no further entries to send"
           <| fun () ->
-              behindFailedSync (fun log _ ->
+              afterFailedSync (fun log _ ->
                   task {
                       let! cause = failure (log.AppendAsLeader(1L, payload 2L))
                       Expect.stringContains cause.Message "no sync" "the cause"
-                      Expect.equal log.Trail.LastEntryIndex 1L "the second one is not in the log"
+                      Expect.equal log.PersistentState.LastEntryIndex 1L "the second one is not in the log"
                   })
 
           taskCase "appends wait while too many bytes are queued for the disk"
@@ -125,14 +125,14 @@ let private appending =
                   let gate = WriteGate()
                   let tight = RaftLogOptions(MaxPendingBytes = 1000L)
                   use log = new GroupFixture(directory.Path, Some gate, tight, nothingApplied)
-                  do! soon (log.UpdateTerm 1L)
+                  do! await (log.UpdateTerm 1L)
                   gate.Close()
-                  let! _ = soonResult (log.AppendAsLeader(1L, large 1L 900))
-                  do! soon gate.Reached
+                  let! _ = awaitResult (log.AppendAsLeader(1L, large 1L 900))
+                  do! await gate.Reached
                   let second = log.AppendAsLeader(1L, large 2L 900)
                   Expect.isFalse second.IsCompleted "no room"
                   gate.Open()
-                  let! index = soonResult second
+                  let! index = awaitResult second
                   Expect.equal index 2L "room as soon as the first is synced"
               } ]
 

@@ -16,14 +16,14 @@ let private terms =
                   let gate = WriteGate()
                   use log = new GroupFixture(directory.Path, Some gate)
                   gate.Close()
-                  let increment = log.Trail.IncrementTermAsync(member' 1, CancellationToken.None).AsTask()
-                  do! soon gate.Reached
+                  let increment = log.PersistentState.IncrementTermAsync(memberId 1, CancellationToken.None).AsTask()
+                  do! await gate.Reached
                   Expect.isFalse increment.IsCompleted "not before the sync"
-                  Expect.equal log.Trail.Term 0L "nobody sees the term"
+                  Expect.equal log.PersistentState.Term 0L "nobody sees the term"
                   Expect.isTrue (log.MayVoteFor 2) "nor the vote"
                   gate.Open()
-                  let! term = soonResult increment
-                  Expect.equal (term, log.Trail.Term) (1L, 1L) "the term"
+                  let! term = awaitResult increment
+                  Expect.equal (term, log.PersistentState.Term) (1L, 1L) "the term"
                   Expect.isFalse (log.MayVoteFor 2) "voted for 1"
               }
 
@@ -35,16 +35,16 @@ let private terms =
                   do!
                       task {
                           use log = new GroupFixture(directory.Path)
-                          do! soon (log.UpdateTerm 7L)
-                          do! soon (log.Trail.UpdateVotedForAsync(member' 3, CancellationToken.None).AsTask())
-                          do! soon (log.Trail.UpdateTermAsync(8L, false, CancellationToken.None).AsTask())
+                          do! await (log.UpdateTerm 7L)
+                          do! await (log.PersistentState.UpdateVotedForAsync(memberId 3, CancellationToken.None).AsTask())
+                          do! await (log.PersistentState.UpdateTermAsync(8L, false, CancellationToken.None).AsTask())
                       }
 
                   use log = new GroupFixture(directory.Path)
-                  Expect.equal log.Trail.Term 8L "term"
+                  Expect.equal log.PersistentState.Term 8L "term"
                   Expect.isTrue (log.MayVoteFor 3) "the vote"
                   Expect.isFalse (log.MayVoteFor 4) "no other"
-                  do! soon (log.UpdateTerm 9L)
+                  do! await (log.UpdateTerm 9L)
                   Expect.isTrue (log.MayVoteFor 4) "a new term is a new vote"
               }
 
@@ -53,9 +53,9 @@ let private terms =
               task {
                   use directory = new TemporaryDirectory()
                   use log = new GroupFixture(directory.Path)
-                  do! soon (log.UpdateTerm 7L)
+                  do! await (log.UpdateTerm 7L)
                   let! _ = failure (log.UpdateTerm 6L)
-                  Expect.equal log.Trail.Term 7L "term"
+                  Expect.equal log.PersistentState.Term 7L "term"
               } ]
 
 let tests = testList "GroupLog" [ terms ]

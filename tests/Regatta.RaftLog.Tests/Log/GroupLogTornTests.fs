@@ -11,8 +11,8 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.RaftLog.Tests.LogContents
 
 /// Allows this number of group commits to reach the disk, and fails all later ones.
-let private dying (rounds: int) =
-    let mutable left = rounds
+let private failingAfter (groupCommits: int) =
+    let mutable left = groupCommits
 
     Action(fun () -> if Interlocked.Decrement &left < 0 then raise (IO.IOException "a test pulls the plug"))
 
@@ -22,54 +22,57 @@ let private payload (term: int64) (index: int64) = BitConverter.GetBytes(term * 
 let private messages = [ 1L, 1L, 9; 2L, 4L, 3; 3L, 5L, 1; 4L, 2L, 2 ]
 
 /// The terms that the log had whenever all of it was on disk, oldest first, as far as it came.
-let private follow (directory: string) (rounds: int) =
+let private follow (directory: string) (groupCommits: int) =
     task {
         use failStop = new FailStop()
-        use store = RaftLogStore.Open(directory, smallLog, failStop, dying rounds)
+        use store = RaftLogStore.Open(directory, smallLog, failStop, failingAfter groupCommits)
         let entries = EntryLog(store, 7L)
         entries.Open nothingApplied
-        let mutable whole = [ [] ]
+        let mutable durableTerms = [ [] ]
 
         try
             for term, start, count in messages do
-                let! _ = entries.SetTermAsync(fun hard -> HardState(term, hard.Vote, hard.SnapshotIndex, hard.SnapshotTerm)).AsTask()
+                let! _ =
+                    entries
+                        .SetTermAsync(fun hardState -> HardState(term, hardState.Vote, hardState.SnapshotIndex, hardState.SnapshotTerm))
+                        .AsTask()
 
                 let records =
-                    [| for index in start .. start + int64 count - 1L -> LogRecord.New(term, false, ReadOnlySpan(payload term index)) |]
+                    [| for index in start .. start + int64 count - 1L -> LogRecord.Create(term, false, ReadOnlySpan(payload term index)) |]
 
-                do! entries.ReserveAsync(records |> Array.sumBy _.LongLength, CancellationToken.None).AsTask()
-                let kept = whole.Head |> List.truncate (int start - 1)
+                do! entries.ReserveUnsyncedBytesAsync(records |> Array.sumBy _.LongLength, CancellationToken.None).AsTask()
+                let kept = durableTerms.Head |> List.truncate (int start - 1)
                 // From here on the next state is possible, too: it may be on disk without an acknowledgement.
-                whole <- (kept @ List.replicate count term) :: whole
-                do! soon (entries.AppendFromLeader(ReadOnlySpan records, start))
+                durableTerms <- (kept @ List.replicate count term) :: durableTerms
+                do! await (entries.AppendFromLeader(ReadOnlySpan records, start))
 
-            return whole, true
+            return durableTerms, true
         with :? IO.IOException ->
-            return whole, false
+            return durableTerms, false
     }
 
 let private crashes =
     taskCase "is, after a crash in any group commit, in the state before or after a truncation: terms never decrease"
     <| fun () ->
         task {
-            let mutable rounds = 0
+            let mutable groupCommits = 0
             let mutable complete = false
 
             while not complete do
                 use directory = new TemporaryDirectory()
-                let! whole, ended = follow (directory.Sub "log") rounds
+                let! durableTerms, ended = follow (directory.Sub "log") groupCommits
                 use failStop = new FailStop()
                 use store = openStore (directory.Sub "log") failStop None
                 let entries = EntryLog(store, 7L)
                 // Refuses terms that go down.
                 entries.Open nothingApplied
                 let found = [ for content in (read entries).Contents -> content.Term ]
-                let possible = if ended then [ whole.Head ] else List.truncate 2 whole
-                Expect.contains possible found $"after {rounds} rounds"
+                let possible = if ended then [ durableTerms.Head ] else List.truncate 2 durableTerms
+                Expect.contains possible found $"after {groupCommits} rounds"
                 complete <- ended
-                rounds <- rounds + 1
+                groupCommits <- groupCommits + 1
 
-            Expect.isGreaterThan rounds (2 * messages.Length) "each message is two rounds, one of the term and one of the entries"
+            Expect.isGreaterThan groupCommits (2 * messages.Length) "each message is two rounds, one of the term and one of the entries"
         }
 
 let tests = testList "GroupLog" [ testList "torn" [ crashes ] ]

@@ -11,11 +11,11 @@ open Regatta.Spec
 open Regatta.Testing.Tables
 
 /// A disk with room for so many bytes.
-type private SmallDisk(room: int) =
+type private SmallDisk(capacity: int) =
     inherit MemoryStream()
 
     override disk.Write(line: ReadOnlySpan<byte>) =
-        if int disk.Length + line.Length > room then raise (IOException "No space left on device")
+        if int disk.Length + line.Length > capacity then raise (IOException "No space left on device")
         base.Write line
 
 let private numbers (events: RaftTrace.Event seq) = events |> Seq.map _.Number |> List.ofSeq
@@ -25,11 +25,11 @@ let tests =
         "a node's trace"
         [ testCase "ends when its disk is full, and the node goes on" (fun () ->
               let disk = new SmallDisk 60
-              use trace = new GroupTrace(1L, 3, disk)
-              trace.Began 0L
-              trace.Taken(Int64.MaxValue)
-              trace.Taken(Int64.MaxValue)
-              trace.Synced 1L
+              use trace = new RaftEventTrace(1L, 3, disk)
+              trace.RecordStarted 0L
+              trace.RecordSyncStarted(Int64.MaxValue)
+              trace.RecordSyncStarted(Int64.MaxValue)
+              trace.RecordSynced 1L
               let lines = Encoding.ASCII.GetString(disk.ToArray()).TrimEnd('\n').Split '\n'
               Expect.equal (lines |> Seq.map RaftTrace.Line.parse |> numbers) [ 1L ] "whole lines, and none behind a gap")
           testCase "is read without a last line that a kill has truncated" (fun () ->
@@ -63,8 +63,8 @@ let tests =
               use directory = new TemporaryDirectory()
 
               for _ in 1..3 do
-                  use trace = GroupTrace.Open(directory.Path, 2L, 3)
-                  trace.Began 0L
-                  trace.Taken 1L
+                  use trace = RaftEventTrace.Open(directory.Path, 2L, 3)
+                  trace.RecordStarted 0L
+                  trace.RecordSyncStarted 1L
 
               Expect.equal (numbers (Traces.read directory.Path)) [ 1L; 2L; 1L; 2L; 1L; 2L ] "three lives") ]

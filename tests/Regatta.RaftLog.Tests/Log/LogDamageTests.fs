@@ -29,7 +29,7 @@ let private damagedWith (size: int) (inTable: bool) (pattern: string) (name: str
         try
             use failStop = new FailStop()
             // A damaged file can send RocksDB into an endless loop.
-            use! store = soonResult (Task.Run(fun () -> openStore path failStop None))
+            use! store = awaitResult (Task.Run(fun () -> openStore path failStop None))
             let entries = EntryLog(store, 7L)
             entries.Open nothingApplied
             let found = scan store 7L
@@ -125,8 +125,8 @@ let private damage =
           <| fun () ->
               task {
                   // A record length past the end of the file looks like a torn write.
-                  for back in 1 .. Scale.pick 5 1 .. 190 do
-                      let behind = int64 back * 2L
+                  for fromEnd in 1 .. Scale.pick 5 1 .. 190 do
+                      let behind = int64 fromEnd * 2L
 
                       let! refused =
                           damaged false "*.log" $"{behind} bytes from the end" (fun file -> flip (FileInfo(file).Length - behind) file)
@@ -169,10 +169,10 @@ let private damage =
                       do! withStore directory.Path (fun store -> fill store group 2 10)
 
                   let manifest = Directory.GetFiles(directory.Path, "MANIFEST-*") |> Array.exactlyOne
-                  let whole = File.ReadAllBytes manifest
+                  let original = File.ReadAllBytes manifest
 
-                  for length in whole.Length - 1 .. -10 .. 0 do
-                      File.WriteAllBytes(manifest, Array.take length whole)
+                  for length in original.Length - 1 .. -10 .. 0 do
+                      File.WriteAllBytes(manifest, Array.take length original)
                       use failStop = new FailStop()
                       Expect.throwsT<InvalidDataException> (fun () -> (openStore directory.Path failStop None).Dispose()) $"{length} bytes"
                       Expect.isNonEmpty (Directory.GetFiles(directory.Path, "*.sst")) "the file with group 7"
@@ -185,7 +185,7 @@ let private damage =
                   do! withStore directory.Path (fun store -> fill store 7L 12 200_000)
                   use failStop = new FailStop()
                   use store = openStore directory.Path failStop None
-                  do! soon (store.DropAsync 7L)
+                  do! await (store.DropAsync 7L)
                   Expect.isGreaterThan (Seq.sum (store.Verify())) 2_400_000L "the bytes that are checked"
                   Needs.unix "changing an open file"
                   Directory.GetFiles(directory.Path, "*.sst") |> Array.exactlyOne |> flip 1_900_000L

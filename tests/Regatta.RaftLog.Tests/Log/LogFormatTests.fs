@@ -20,7 +20,7 @@ let private formats =
 
           testCase "a hard state with a vote has the expected bytes, and can be read"
           <| fun () ->
-              let state = HardState(9L, 5L, 41L, 7L, State = UInt128(1UL, 2UL))
+              let state = HardState(9L, 5L, 41L, 7L, TableCopyId = UInt128(1UL, 2UL))
               let bytes = state.Encode 10001L
 
               Expect.equal
@@ -35,22 +35,22 @@ let private formats =
           testCase "a record under the key of another one is refused"
           <| fun () ->
               let record = sealedRecord 10001L 42L 7L [| 1uy; 2uy; 3uy |]
-              Expect.isNull (LogRecord.Fault(ReadOnlySpan record, 10001L, 42L)) "sound in its place"
-              Expect.isNotNull (LogRecord.Fault(ReadOnlySpan record, 10001L, 43L)) "another index"
-              Expect.isNotNull (LogRecord.Fault(ReadOnlySpan record, 10002L, 42L)) "another group"
+              Expect.isNull (LogRecord.FindDamage(ReadOnlySpan record, 10001L, 42L)) "sound in its place"
+              Expect.isNotNull (LogRecord.FindDamage(ReadOnlySpan record, 10001L, 43L)) "another index"
+              Expect.isNotNull (LogRecord.FindDamage(ReadOnlySpan record, 10002L, 42L)) "another group"
 
           testCase "every flipped bit of a record and of a hard state is detected"
           <| fun () ->
               let record = sealedRecord 10001L 42L 7L (payload 1 40)
-              let hard = HardState(9L, 5L, 41L, 7L).Encode 10001L
+              let hardState = HardState(9L, 5L, 41L, 7L).Encode 10001L
 
               for bit in 0 .. record.Length * 8 - 1 do
                   let copy = Array.copy record
                   copy[bit / 8] <- copy[bit / 8] ^^^ (1uy <<< bit % 8)
-                  Expect.isNotNull (LogRecord.Fault(ReadOnlySpan copy, 10001L, 42L)) $"bit {bit} of the record"
+                  Expect.isNotNull (LogRecord.FindDamage(ReadOnlySpan copy, 10001L, 42L)) $"bit {bit} of the record"
 
-              for bit in 0 .. hard.Length * 8 - 1 do
-                  let copy = Array.copy hard
+              for bit in 0 .. hardState.Length * 8 - 1 do
+                  let copy = Array.copy hardState
                   copy[bit / 8] <- copy[bit / 8] ^^^ (1uy <<< bit % 8)
                   let mutable decoded = HardState()
                   Expect.isNotNull (HardState.Decode(ReadOnlySpan copy, 10001L, &decoded)) $"bit {bit} of the hard state"
@@ -59,33 +59,35 @@ let private formats =
           <| fun () ->
               let key = LogKey.Of(10001L, 42L)
               Expect.equal (hex key) "0000000000002711000000000000002a" "group and index, so that they are sorted"
-              Expect.equal (LogKey.Group(ReadOnlySpan key), LogKey.Index(ReadOnlySpan key)) (10001L, 42L) "what it says"
+              Expect.equal (LogKey.ReadGroup(ReadOnlySpan key), LogKey.ReadIndex(ReadOnlySpan key)) (10001L, 42L) "what it says"
 
           testCase "errors name the damaged record"
           <| fun () ->
               let record = sealedRecord 10001L 42L 7L [| 1uy; 2uy; 3uy |]
-              let fault (bytes: byte array) = string (LogRecord.Fault(ReadOnlySpan bytes, 10001L, 42L))
+              let fault (bytes: byte array) = string (LogRecord.FindDamage(ReadOnlySpan bytes, 10001L, 42L))
 
               for length in [ 0; 7; 8; 17; record.Length - 1 ] do
                   Expect.equal (fault record[.. length - 1]) "its checksum does not match" $"{length} bytes of a record"
 
               let short = Array.zeroCreate<byte> 17
-              LogRecord.Seal(Span short, 10001L, 42L)
+              LogRecord.WriteChecksum(Span short, 10001L, 42L)
               Expect.equal (fault short) "it is too short" "a sealed record without a whole header"
 
               let state (bytes: byte array) =
                   let mutable decoded = HardState()
                   string (HardState.Decode(ReadOnlySpan bytes, 10001L, &decoded))
 
-              let hard = HardState(9L, 5L, 41L, 7L).Encode 10001L
+              let hardState = HardState(9L, 5L, 41L, 7L).Encode 10001L
 
               let reseal (bytes: byte array) =
-                  BitConverter.TryWriteBytes(Span bytes, LogRecord.Checksum(ReadOnlySpan bytes, 10001L, LogKey.HardState)) |> ignore
+                  BitConverter.TryWriteBytes(Span bytes, LogRecord.ComputeChecksum(ReadOnlySpan bytes, 10001L, LogKey.HardStateIndex))
+                  |> ignore
+
                   bytes
 
-              Expect.equal (state hard[..10]) "its checksum does not match" "a hard state that is cut"
-              Expect.equal (state (reseal hard[.. hard.Length - 2])) "its length is wrong" "a sealed hard state that is cut"
-              let later = Array.copy hard
+              Expect.equal (state hardState[..10]) "its checksum does not match" "a hard state that is cut"
+              Expect.equal (state (reseal hardState[.. hardState.Length - 2])) "its length is wrong" "a sealed hard state that is cut"
+              let later = Array.copy hardState
               later[8] <- 4uy
               Expect.equal (state (reseal later)) "its format 4 is not known to this version" "a hard state of a later format"
 
@@ -114,7 +116,7 @@ let private formats =
           testCase "an entry of the configuration is marked as such, with and without its checksum"
           <| fun () ->
               for isConfiguration in [ true; false ] do
-                  let record = LogRecord.New(7L, isConfiguration, ReadOnlySpan [| 1uy |])
+                  let record = LogRecord.Create(7L, isConfiguration, ReadOnlySpan [| 1uy |])
                   Expect.equal (LogRecord.IsConfiguration(ReadOnlySpan record)) isConfiguration "a record"
                   let sent = Array.zeroCreate<byte>(LogRecord.BytesWithoutChecksum 1)
                   LogRecord.WriteWithoutChecksum(Span sent, 7L, isConfiguration, ReadOnlySpan [| 1uy |])
@@ -126,7 +128,7 @@ let private formats =
           <| fun () ->
               let record = sealedRecord 1L 1L 1L [||]
               record[8] <- 2uy
-              LogRecord.Seal(Span record, 1L, 1L)
-              Expect.stringContains (string (LogRecord.Fault(ReadOnlySpan record, 1L, 1L))) "format 2" "says which format" ]
+              LogRecord.WriteChecksum(Span record, 1L, 1L)
+              Expect.stringContains (string (LogRecord.FindDamage(ReadOnlySpan record, 1L, 1L))) "format 2" "says which format" ]
 
 let tests = testList "RaftLogStore" [ formats ]

@@ -29,7 +29,7 @@ let private rounds =
                   do!
                       withStore directory.Path (fun store ->
                           task {
-                              Expect.sequenceEqual (store.Groups()) [ 5L; 9L ] "the groups"
+                              Expect.sequenceEqual (store.ListGroups()) [ 5L; 9L ] "the groups"
                               Expect.equal (scan store 5L) [ for i in 1..20 -> int64 i, 3L, payload i 100 ] "entries of group 5"
                               Expect.equal (scan store 9L) [ for i in 1..3 -> int64 i, 3L, payload i 5000 ] "entries of group 9"
                               Expect.equal (store.ReadHardState 5L) (Nullable(HardState(3L, 0L, 0L, 0L))) "hard state"
@@ -47,16 +47,16 @@ let private rounds =
                   use _ = gate.OpenAtEnd()
                   gate.Close()
                   let first = enqueue store [ LogOp.Put(1L, 1L, sealedRecord 1L 1L 1L [||]) ]
-                  do! soon gate.Reached
+                  do! await gate.Reached
 
                   let others = [| for group in 2L .. 100L -> enqueue store [ LogOp.Put(group, 1L, sealedRecord group 1L 1L [||]) ] |]
 
                   Expect.isFalse (others |> Array.exists _.IsCompleted) "nothing is acknowledged before its sync"
                   gate.Open()
-                  do! soon first
-                  do! soon (Task.WhenAll others)
+                  do! await first
+                  do! await (Task.WhenAll others)
                   Expect.equal gate.GroupCommits 2 "one round for the first, one for the 99 that came meanwhile"
-                  Expect.equal (store.Groups().Count) 100 "all groups"
+                  Expect.equal (store.ListGroups().Count) 100 "all groups"
               }
 
           testCase "records that are queued while the writer finds its queue empty are written before they are acknowledged"
@@ -69,7 +69,7 @@ let private rounds =
               // The writer looks at its queue again and again, and loses its core to these threads at any line.
               let wake () =
                   while not finished.IsCancellationRequested do
-                      store.Wake()
+                      store.WakeWriter()
 
               let waking =
                   [| for _ in 1 .. 2 * Environment.ProcessorCount -> Task.Factory.StartNew(wake, TaskCreationOptions.LongRunning) |]
@@ -77,7 +77,7 @@ let private rounds =
               try
                   for term in 1 .. Scale.pick 200 50_000 do
                       let state = HardState(int64 term, 0L, 0L, 0L)
-                      Expect.isTrue ((enqueue store [ LogOp.Put(1L, state) ]).Wait patience) "acknowledged"
+                      Expect.isTrue ((enqueue store [ LogOp.Put(1L, state) ]).Wait testTimeout) "acknowledged"
                       Expect.equal (store.ReadHardState 1L) (Nullable state) $"record {term} is written"
               finally
                   finished.Cancel()
@@ -95,7 +95,7 @@ let private rounds =
                           task {
                               do! fill store 1L 10 10
 
-                              do! soon (enqueue store [ LogOp.Delete(1L, 5L, 10L); LogOp.Put(1L, 5L, sealedRecord 1L 5L 4L [| 5uy |]) ])
+                              do! await (enqueue store [ LogOp.Delete(1L, 5L, 10L); LogOp.Put(1L, 5L, sealedRecord 1L 5L 4L [| 5uy |]) ])
                           })
 
                   do!
@@ -117,13 +117,13 @@ let private rounds =
                               for group in [ 1L; 2L; 3L ] do
                                   do! fill store group 5 10
 
-                              do! soon (store.DropAsync 2L)
+                              do! await (store.DropAsync 2L)
                           })
 
                   do!
                       withStore directory.Path (fun store ->
                           task {
-                              Expect.sequenceEqual (store.Groups()) [ 1L; 3L ] "groups"
+                              Expect.sequenceEqual (store.ListGroups()) [ 1L; 3L ] "groups"
                               Expect.equal (scan store 2L) [] "entries of the dropped group"
                               Expect.equal (scan store 3L).Length 5 "entries of its neighbour"
                           })
@@ -138,13 +138,13 @@ let private rounds =
                   let store = openStore directory.Path failStop (Some gate)
                   gate.Close()
                   let first = enqueue store [ LogOp.Put(1L, HardState(1L, 0L, 0L, 0L)) ]
-                  do! soon gate.Reached
+                  do! await gate.Reached
                   let second = enqueue store [ LogOp.Put(1L, 1L, sealedRecord 1L 1L 1L [||]) ]
                   let closing = Task.Run store.Dispose
                   gate.Open()
-                  do! soon closing
-                  do! soon first
-                  do! soon second
+                  do! await closing
+                  do! await first
+                  do! await second
                   let late = enqueue store [ LogOp.Put(1L, 2L, sealedRecord 1L 2L 1L [||]) ]
                   Expect.isTrue late.IsFaulted "nothing can be queued any more"
                   do! withStore directory.Path (fun store -> task { Expect.equal (scan store 1L).Length 1 "entries" })
@@ -163,15 +163,15 @@ let private failing =
                   do! fill store 1L 3 10
                   gate.Close()
                   let held = enqueue store [ LogOp.Put(1L, 4L, sealedRecord 1L 4L 3L [||]) ]
-                  do! soon gate.Reached
+                  do! await gate.Reached
                   let queued = enqueue store [ LogOp.Put(2L, 1L, sealedRecord 2L 1L 3L [||]) ]
                   gate.Fail(IOException "no sync for you")
-                  let! cause = soonResult failStop.Failure
+                  let! cause = awaitResult failStop.Failure
                   Expect.stringContains cause directory.Path "names the directory"
                   Expect.stringContains cause "no sync for you" "names the cause"
 
                   for waiting in [ held; queued ] do
-                      do! ended waiting
+                      do! awaitCompletion waiting
                       Expect.isTrue waiting.IsFaulted "what waited has failed"
 
                   let late = enqueue store [ LogOp.Put(1L, 5L, sealedRecord 1L 5L 3L [||]) ]
@@ -194,14 +194,14 @@ let private failing =
                   use store = openStore directory.Path failStop (Some gate)
                   use _ = gate.OpenAtEnd()
                   let record = sealedRecord 1L 1L 1L (payload 1 1000)
-                  do! store.Budget.TakeAsync(int64 record.Length, Threading.CancellationToken.None)
-                  Expect.equal store.Budget.Taken (int64 record.Length) "taken"
+                  do! store.UnsyncedBytesBudget.ReserveAsync(int64 record.Length, Threading.CancellationToken.None)
+                  Expect.equal store.UnsyncedBytesBudget.ReservedBytes (int64 record.Length) "taken"
                   gate.Fail(IOException "no")
                   let doomed = enqueue store [ LogOp.Put(1L, 1L, record) ]
-                  do! ended doomed
-                  let! _ = soonResult failStop.Failure
+                  do! awaitCompletion doomed
+                  let! _ = awaitResult failStop.Failure
                   store.Dispose()
-                  Expect.equal store.Budget.Taken 0L "given back"
+                  Expect.equal store.UnsyncedBytesBudget.ReservedBytes 0L "given back"
               } ]
 
 let private closing =
@@ -228,9 +228,9 @@ let private closing =
                     reading
                     |> Array.map (fun isReading -> Task.Factory.StartNew((fun () -> read isReading), TaskCreationOptions.LongRunning))
 
-                do! soon (Task.WhenAll(reading |> Array.map _.Task))
+                do! await (Task.WhenAll(reading |> Array.map _.Task))
                 store.Dispose()
-                do! soon (Task.WhenAll readers)
+                do! await (Task.WhenAll readers)
         }
 
 let private fileCount =
@@ -242,7 +242,7 @@ let private fileCount =
             for index in 1L .. 40L do
                 do!
                     withStore directory.Path (fun store ->
-                        task { do! soon (enqueue store [ LogOp.Put(5L, index, sealedRecord 5L index 3L [||]) ]) })
+                        task { do! await (enqueue store [ LogOp.Put(5L, index, sealedRecord 5L index 3L [||]) ]) })
 
             Expect.isLessThan (Directory.GetFiles(directory.Path, "*.sst").Length) 20 "data files"
         }

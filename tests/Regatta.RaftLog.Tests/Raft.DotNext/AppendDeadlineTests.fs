@@ -15,56 +15,59 @@ open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 
 /// Member 2 of three. Nothing was heard of it since the moment that a test says.
-type private Member() =
+type private FakeMember() =
     let options = GroupOptions()
     let time = FakeTimeProvider()
-    let mutable heard = time.GetTimestamp()
+    let mutable lastMessageAt = time.GetTimestamp()
     let mutable calls = 0
-    let mutable answer: (CancellationToken -> Task<ReadOnlyMemory<byte>>) = never
+    let mutable respond: (CancellationToken -> Task<ReadOnlyMemory<byte>>) = never
 
     let peer =
         { new IPeer with
             member _.NodeId = 2L
             member _.IsConnected = true
             member _.Connection = null
-            member _.TimeSinceLastMessage = time.GetElapsedTime heard
+            member _.TimeSinceLastMessage = time.GetElapsedTime lastMessageAt
 
             member _.CallAsync(_, _, _, token) =
                 calls <- calls + 1
-                answer token }
+                respond token }
 
-    let nobody = Func<GroupMember | null>(fun () -> null)
-    let context = MemberContext(Unchecked.defaultof<GroupLog>, 3, nobody, (fun () -> false), (fun () -> ()), options, time)
-    let asked = new GroupMember(7L, 2L, peer, context)
+    let noMember = Func<GroupMemberProxy | null>(fun () -> null)
+
+    let context =
+        MemberContext(Unchecked.defaultof<DotNextLogAdapter>, 3, noMember, (fun () -> false), (fun () -> ()), options, time)
+
+    let groupMember = new GroupMemberProxy(7L, 2L, peer, context)
     member _.Options = options
     member _.Calls = calls
-    member _.IsHeard() = heard <- time.GetTimestamp()
+    member _.RecordMessage() = lastMessageAt <- time.GetTimestamp()
 
-    member _.Answers() =
+    member _.StartResponding() =
         let reply = AppendReply(1L, HeartbeatResult.ReplicatedWithLeaderTerm, 0L)
-        answer <- fun _ -> Task.FromResult(ReadOnlyMemory(RaftMessages.Encode &reply))
+        respond <- fun _ -> Task.FromResult(ReadOnlyMemory(RaftMessages.Encode &reply))
 
     /// Advances time in small steps, so that periodic checks run.
-    member _.Wait(duration: TimeSpan) =
+    member _.Advance(duration: TimeSpan) =
         let step = TimeSpan.FromMilliseconds 10.
 
         for _ in 1 .. int (duration / step) do
             time.Advance step
 
-    member _.Heartbeat(token) = (asked :> IRaftClusterMember).AppendEntriesAsync<Entry, Entry array>(1L, [||], 0L, 1L, 0L, token)
+    member _.Heartbeat(token) = (groupMember :> IRaftClusterMember).AppendEntriesAsync<Entry, Entry array>(1L, [||], 0L, 1L, 0L, token)
     member member'.Heartbeat() = member'.Heartbeat CancellationToken.None
 
     interface IDisposable with
-        member _.Dispose() = asked.Dispose()
+        member _.Dispose() = groupMember.Dispose()
 
-let private isNotThere (heartbeat: Task<Result<ReplicationStatus>>) =
+let private expectUnavailable (heartbeat: Task<Result<ReplicationStatus>>) =
     task {
         let! ended = Task.WhenAny(heartbeat, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
         Expect.equal ended heartbeat "nobody waits for it any more"
         Expect.throwsT<MemberUnavailableException> (fun () -> heartbeat.GetAwaiter().GetResult() |> ignore) "it counts as not there"
     }
 
-let private moment = TimeSpan.FromMilliseconds 10.
+let private shortDelay = TimeSpan.FromMilliseconds 10.
 
 let tests =
     testList
@@ -72,70 +75,70 @@ let tests =
         [ taskCase "is an election timeout for a member without any sign of life"
           <| fun () ->
               task {
-                  use silent = new Member()
+                  use silent = new FakeMember()
                   let heartbeat = silent.Heartbeat()
-                  silent.Wait(silent.Options.MaxElectionTimeout - moment)
+                  silent.Advance(silent.Options.MaxElectionTimeout - shortDelay)
                   Expect.isFalse heartbeat.IsCompleted "it may be about to answer"
-                  silent.Wait moment
-                  do! isNotThere heartbeat
+                  silent.Advance shortDelay
+                  do! expectUnavailable heartbeat
               }
 
           taskCase "is long enough for a slow disk if the member sends heartbeats"
           <| fun () ->
               task {
-                  use slow = new Member()
+                  use slow = new FakeMember()
                   let heartbeat = slow.Heartbeat()
 
-                  for _ in 1 .. int ((slow.Options.AppendTimeout - moment) / moment) do
-                      slow.IsHeard()
-                      slow.Wait moment
+                  for _ in 1 .. int ((slow.Options.AppendTimeout - shortDelay) / shortDelay) do
+                      slow.RecordMessage()
+                      slow.Advance shortDelay
 
                   Expect.isFalse heartbeat.IsCompleted "it may be about to answer"
-                  slow.Wait moment
-                  do! isNotThere heartbeat
+                  slow.Advance shortDelay
+                  do! expectUnavailable heartbeat
               }
 
           taskCase "prevents further calls to an unresponsive member until it sends something"
           <| fun () ->
               task {
-                  use silent = new Member()
+                  use silent = new FakeMember()
                   let first = silent.Heartbeat()
-                  silent.Wait silent.Options.MaxElectionTimeout
-                  do! isNotThere first
-                  do! isNotThere (silent.Heartbeat())
+                  silent.Advance silent.Options.MaxElectionTimeout
+                  do! expectUnavailable first
+                  do! expectUnavailable (silent.Heartbeat())
                   Expect.equal silent.Calls 1 "its rounds would only queue"
-                  silent.IsHeard()
-                  silent.Answers()
-                  let! answer = soonResult (silent.Heartbeat())
-                  Expect.equal answer.Value.Result HeartbeatResult.ReplicatedWithLeaderTerm "it is back"
+                  silent.RecordMessage()
+                  silent.StartResponding()
+                  let! respond = awaitResult (silent.Heartbeat())
+                  Expect.equal respond.Value.Result HeartbeatResult.ReplicatedWithLeaderTerm "it is back"
                   Expect.equal silent.Calls 2 "it was called"
               }
 
           taskCase "applies to each message separately, however many were sent before"
           <| fun () ->
               task {
-                  use alive = new Member()
-                  alive.Answers()
+                  use alive = new FakeMember()
+                  alive.StartResponding()
 
                   for _ in 1..5 do
-                      alive.IsHeard()
-                      let! _ = soonResult (alive.Heartbeat())
-                      alive.Wait(alive.Options.MaxElectionTimeout - moment)
+                      alive.RecordMessage()
+                      let! _ = awaitResult (alive.Heartbeat())
+                      alive.Advance(alive.Options.MaxElectionTimeout - shortDelay)
 
-                  use falls = new Member()
-                  falls.Answers()
-                  let! _ = soonResult (falls.Heartbeat())
-                  falls.Wait(falls.Options.MaxElectionTimeout * 3.)
+                  use fallingSilent = new FakeMember()
+                  fallingSilent.StartResponding()
+                  let! _ = awaitResult (fallingSilent.Heartbeat())
+                  fallingSilent.Advance(fallingSilent.Options.MaxElectionTimeout * 3.)
                   // Idle for long: that is no silence that this message has met with.
-                  falls.Answers()
-                  let! answer = soonResult (falls.Heartbeat())
-                  Expect.equal answer.Value.Result HeartbeatResult.ReplicatedWithLeaderTerm "it is asked"
+                  fallingSilent.StartResponding()
+                  let! respond = awaitResult (fallingSilent.Heartbeat())
+                  Expect.equal respond.Value.Result HeartbeatResult.ReplicatedWithLeaderTerm "it is asked"
               }
 
           taskCase "ends when the leader steps down"
           <| fun () ->
               task {
-                  use silent = new Member()
+                  use silent = new FakeMember()
                   use stop = new CancellationTokenSource()
                   let heartbeat = silent.Heartbeat stop.Token
                   stop.Cancel()
@@ -163,4 +166,4 @@ let tests =
               deadline.Begin(CancellationToken.None) |> ignore
               deadline.TryEnd() |> ignore
               deadline.Dispose()
-              time.RingAll() ]
+              time.FireAll() ]

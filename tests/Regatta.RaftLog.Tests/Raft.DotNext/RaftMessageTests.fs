@@ -12,7 +12,7 @@ open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Testing
 
-let private saying (what: string) (work: unit -> unit) =
+let private expectError (what: string) (work: unit -> unit) =
     try
         work ()
         failtest $"it is read, and should be refused: {what}"
@@ -34,20 +34,20 @@ let private refusal = AppendReply(7L, HeartbeatResult.Rejected, 42L)
 let private kinds: (string * (unit -> byte array) * string * (byte array -> bool)) list =
     [ "a question for a vote",
       (fun () ->
-          let said = vote
-          RaftMessages.Encode &said),
+          let original = vote
+          RaftMessages.Encode &original),
       "01" + "0700000000000000" + "2a00000000000000" + "0600000000000000" + "0100000000000000",
       (fun bytes -> RaftMessages.DecodeVote(memory bytes) = vote)
       "a snapshot's notice",
       (fun () ->
-          let said = notice
-          RaftMessages.Encode &said),
+          let original = notice
+          RaftMessages.Encode &original),
       "01" + "0700000000000000" + "2a00000000000000" + "0600000000000000",
       (fun bytes -> RaftMessages.DecodeSnapshot(memory bytes) = notice)
       "an answer to entries",
       (fun () ->
-          let said = refusal
-          RaftMessages.Encode &said),
+          let original = refusal
+          RaftMessages.Encode &original),
       "01" + "0700000000000000" + "0000000000000000" + "2a00000000000000",
       (fun bytes -> RaftMessages.DecodeAppendReply(memory bytes) = refusal)
       "an answer to a question for a vote",
@@ -55,15 +55,15 @@ let private kinds: (string * (unit -> byte array) * string * (byte array -> bool
       "01" + "0700000000000000" + "0100000000000000",
       (fun bytes -> RaftMessages.DecodeVoteReply(memory bytes) = struct (7L, 1L))
       "a number",
-      (fun () -> PeerMessages.Numbers(ReadOnlySpan [| -1L |])),
+      (fun () -> PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| -1L |])),
       "01ffffffffffffffff",
-      (fun bytes -> PeerMessages.DecodeNumber(memory bytes) = -1L) ]
+      (fun bytes -> PeerMessageCodec.DecodeNumber(memory bytes) = -1L) ]
 
 let private read =
-    [ for name, message, bytes, isReadAsSaid in kinds do
+    [ for name, message, bytes, roundTrips in kinds do
           testCase $"{name} has the expected bytes, and can be read" (fun () ->
               Expect.equal (hex (message ())) bytes "its bytes"
-              Expect.isTrue (isReadAsSaid (message ())) "what it says")
+              Expect.isTrue (roundTrips (message ())) "what it says")
 
           testCase $"{name} that is longer, shorter or of another format is refused" (fun () ->
               let message = message ()
@@ -74,7 +74,7 @@ let private read =
                     Array.truncate (message.Length - 1) message
                     [||]
                     Array.append [| 2uy |] message[1..] ] do
-                  Expect.throwsT<InvalidDataException> (fun () -> isReadAsSaid wrong |> ignore) (hex wrong)) ]
+                  Expect.throwsT<InvalidDataException> (fun () -> roundTrips wrong |> ignore) (hex wrong)) ]
 
 let private outcomes =
     [ testCase "an unknown outcome is refused" (fun () ->
@@ -84,34 +84,34 @@ let private outcomes =
                       result <= 255L && result >= 0L && Enum.IsDefined(LanguagePrimitives.EnumOfValue<byte, HeartbeatResult>(byte result))
                   )
               then
-                  let message = PeerMessages.Numbers(ReadOnlySpan [| 7L; result; 42L |])
+                  let message = PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| 7L; result; 42L |])
 
                   Expect.throwsT<InvalidDataException>
                       (fun () -> RaftMessages.DecodeAppendReply(memory message) |> ignore)
                       $"result {result}")
       testCase "a failure has its message, and success its bytes" (fun () ->
-          let failure = PeerMessages.EncodeOutcome(GroupFailure.Cancelled, "the disk is full ☹", ReadOnlySpan.Empty)
-          let struct (kind, reason, answer) = PeerMessages.DecodeOutcome(memory failure)
+          let failure = PeerMessageCodec.EncodeOutcome(GroupFailure.Cancelled, "the disk is full ☹", ReadOnlySpan.Empty)
+          let struct (kind, reason, answer) = PeerMessageCodec.DecodeOutcome(memory failure)
           Expect.equal (kind, reason, answer.Length) (GroupFailure.Cancelled, "the disk is full ☹", 0) "the failure"
-          let success = PeerMessages.EncodeOutcome(GroupFailure.None, "not said", ReadOnlySpan [| 1uy; 2uy |])
-          let struct (kind, reason, answer) = PeerMessages.DecodeOutcome(memory success)
+          let success = PeerMessageCodec.EncodeOutcome(GroupFailure.None, "not said", ReadOnlySpan [| 1uy; 2uy |])
+          let struct (kind, reason, answer) = PeerMessageCodec.DecodeOutcome(memory success)
           Expect.equal (kind, reason, answer.ToArray()) (GroupFailure.None, null, [| 1uy; 2uy |]) "the success"
-          let unnamed = PeerMessages.EncodeOutcome(GroupFailure.Cancelled, null, ReadOnlySpan.Empty)
+          let unnamed = PeerMessageCodec.EncodeOutcome(GroupFailure.Cancelled, null, ReadOnlySpan.Empty)
           Expect.equal unnamed [| byte GroupFailure.Cancelled |] "a failure without a sentence")
       testCase "an unknown failure is refused, and so is an empty message" (fun () ->
           for wrong in [ [||]; [| byte GroupFailure.Cancelled + 1uy |]; [| 255uy |] ] do
-              Expect.throwsT<InvalidDataException> (fun () -> PeerMessages.DecodeOutcome(memory wrong) |> ignore) (hex wrong)) ]
+              Expect.throwsT<InvalidDataException> (fun () -> PeerMessageCodec.DecodeOutcome(memory wrong) |> ignore) (hex wrong)) ]
 
 let private rows =
     [ testCase "several numbers are read in order" (fun () ->
-          let message = PeerMessages.Numbers(ReadOnlySpan [| 1L; 2L; 3L; 4L; 5L; 6L |])
-          Expect.equal (PeerMessages.DecodeNumbers(memory message)) [| 1L; 2L; 3L; 4L; 5L; 6L |] "all"
-          Expect.equal (List.ofSeq (PeerMessages.DecodeRows(memory message, 3))) [ [| 1L; 2L; 3L |]; [| 4L; 5L; 6L |] ] "by threes"
-          Expect.isEmpty (PeerMessages.DecodeRows(memory (PeerMessages.Numbers ReadOnlySpan.Empty), 3)) "none"
-          Expect.throwsT<InvalidDataException> (fun () -> PeerMessages.DecodeRows(memory message, 4) |> ignore) "by fours"
+          let message = PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| 1L; 2L; 3L; 4L; 5L; 6L |])
+          Expect.equal (PeerMessageCodec.DecodeNumbers(memory message)) [| 1L; 2L; 3L; 4L; 5L; 6L |] "all"
+          Expect.equal (List.ofSeq (PeerMessageCodec.DecodeRows(memory message, 3))) [ [| 1L; 2L; 3L |]; [| 4L; 5L; 6L |] ] "by threes"
+          Expect.isEmpty (PeerMessageCodec.DecodeRows(memory (PeerMessageCodec.EncodeNumbers ReadOnlySpan.Empty), 3)) "none"
+          Expect.throwsT<InvalidDataException> (fun () -> PeerMessageCodec.DecodeRows(memory message, 4) |> ignore) "by fours"
 
           Expect.throwsT<InvalidDataException>
-              (fun () -> PeerMessages.DecodeNumbers(memory message[.. message.Length - 2]) |> ignore)
+              (fun () -> PeerMessageCodec.DecodeNumbers(memory message[.. message.Length - 2]) |> ignore)
               "cut") ]
 
 /// Entries whose second one has other bytes at some place.
@@ -123,31 +123,35 @@ let private changed at (value: byte) =
 let private log =
     [ testCase "errors name the kind of damage" (fun () ->
           let decode (bytes: byte array) () = RaftMessages.DecodeAppend(memory bytes) |> ignore
-          saying "it is too short" (decode (Array.truncate 40 (append ())))
-          saying "3 entries are announced in" (decode (changed 33 3uy))
-          saying "an entry is truncated" (decode (Array.truncate ((append ()).Length - 1) (append ())))
+          expectError "it is too short" (decode (Array.truncate 40 (append ())))
+          expectError "3 entries are announced in" (decode (changed 33 3uy))
+          expectError "an entry is truncated" (decode (Array.truncate ((append ()).Length - 1) (append ())))
 
           // Long enough for two entries; the first one claims fewer bytes than any has.
           let tooShort = Array.concat [ Array.truncate 41 (append ()); [| 9uy; 0uy; 0uy; 0uy; 1uy |]; Array.zeroCreate 23 ]
-          saying "an entry is truncated" (decode tooShort)
-          saying "2 bytes are left after the last entry" (decode (Array.append (append ()) [| 0uy; 0uy |]))
-          saying "an entry has an unknown format" (decode (changed 45 2uy))
-          saying "format 2 is unknown" (decode (changed 0 2uy))
-          saying "it has 10 bytes" (fun () -> PeerMessages.DecodeNumber(memory (Array.append [| 1uy |] (Array.zeroCreate 9))) |> ignore)
-          saying "it has 10 bytes" (fun () -> PeerMessages.DecodeNumbers(memory (Array.append [| 1uy |] (Array.zeroCreate 9))) |> ignore)
+          expectError "an entry is truncated" (decode tooShort)
+          expectError "2 bytes are left after the last entry" (decode (Array.append (append ()) [| 0uy; 0uy |]))
+          expectError "an entry has an unknown format" (decode (changed 45 2uy))
+          expectError "format 2 is unknown" (decode (changed 0 2uy))
 
-          saying "it has 3 numbers, in rows of 2" (fun () ->
-              PeerMessages.DecodeRows(memory (PeerMessages.Numbers(ReadOnlySpan [| 1L; 2L; 3L |])), 2) |> ignore)
+          expectError "it has 10 bytes" (fun () ->
+              PeerMessageCodec.DecodeNumber(memory (Array.append [| 1uy |] (Array.zeroCreate 9))) |> ignore)
 
-          saying "it names no known outcome" (fun () -> PeerMessages.DecodeOutcome(memory [||]) |> ignore)
+          expectError "it has 10 bytes" (fun () ->
+              PeerMessageCodec.DecodeNumbers(memory (Array.append [| 1uy |] (Array.zeroCreate 9))) |> ignore)
 
-          saying "result 256 is unknown" (fun () ->
-              RaftMessages.DecodeAppendReply(memory (PeerMessages.Numbers(ReadOnlySpan [| 7L; 256L; 42L |]))) |> ignore))
+          expectError "it has 3 numbers, in rows of 2" (fun () ->
+              PeerMessageCodec.DecodeRows(memory (PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| 1L; 2L; 3L |])), 2) |> ignore)
+
+          expectError "it names no known outcome" (fun () -> PeerMessageCodec.DecodeOutcome(memory [||]) |> ignore)
+
+          expectError "result 256 is unknown" (fun () ->
+              RaftMessages.DecodeAppendReply(memory (PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| 7L; 256L; 42L |]))) |> ignore))
       testCase "a message without a leader is marked as such" (fun () ->
-          let own = VoteRequest(7L, 42L, 6L, false)
-          let bytes = RaftMessages.Encode &own
+          let plainVote = VoteRequest(7L, 42L, 6L, false)
+          let bytes = RaftMessages.Encode &plainVote
           Expect.equal (hex bytes[25..]) "0000000000000000" "its last number"
-          Expect.equal (RaftMessages.DecodeVote(memory bytes)) own "what it says")
+          Expect.equal (RaftMessages.DecodeVote(memory bytes)) plainVote "what it says")
       testCase "a message may have no entries" (fun () ->
           let none = RaftMessages.EncodeAppend<Entry, Entry array>(7L, [||], 41L, 5L, 40L)
           Expect.isEmpty (RaftMessages.DecodeAppend(memory none)).Entries "its entries")

@@ -8,7 +8,7 @@ let private decided members answers =
     let tally = VoteTally members
 
     [ for isFor in answers do
-          tally.Count isFor
+          tally.RecordVote isFor
           tally.Decided.IsCancellationRequested ]
 
 let tests =
@@ -29,15 +29,15 @@ let tests =
               testCase $"of {members} members, answered %A{answers}: complete when the others cannot change the result" (fun () ->
                   Expect.equal (decided members answers) expected "after each answer")
           testCase "a second request of the same kind to a member starts the next tally" (fun () ->
-              let tallies = VoteTallies 3
-              let first = tallies.Ask 1L
-              Expect.isTrue (obj.ReferenceEquals(first, tallies.Ask 2L)) "another member: the same question"
-              let second = tallies.Ask 1L
+              let tallies = CurrentVoteTally 3
+              let first = tallies.Register 1L
+              Expect.isTrue (obj.ReferenceEquals(first, tallies.Register 2L)) "another member: the same question"
+              let second = tallies.Register 1L
               Expect.isFalse (obj.ReferenceEquals(first, second)) "asked again"
-              Expect.isTrue (obj.ReferenceEquals(second, tallies.Ask 2L)) "the next question, for all"
-              Expect.isTrue (obj.ReferenceEquals(second, tallies.Ask 3L)) "a member that was not asked"
-              let third = tallies.Ask 1L
+              Expect.isTrue (obj.ReferenceEquals(second, tallies.Register 2L)) "the next question, for all"
+              Expect.isTrue (obj.ReferenceEquals(second, tallies.Register 3L)) "a member that was not asked"
+              let third = tallies.Register 1L
               Expect.isFalse (obj.ReferenceEquals(second, third)) "who was the first to be asked the question is asked a third one"
-              second.Count true
-              second.Count true
+              second.RecordVote true
+              second.RecordVote true
               Expect.isFalse first.Decided.IsCancellationRequested "answers count for one question") ]

@@ -13,7 +13,7 @@ open Regatta.RaftLog.Log
 open Regatta.Raft.DotNext
 
 /// One closed period of the gate: it holds the group commits that arrive in it.
-type private Passage(isOpen: bool) =
+type private GatePeriod(isOpen: bool) =
     let opened = new ManualResetEventSlim(isOpen)
     let reached = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
     member _.Reached = reached.Task
@@ -26,25 +26,25 @@ type private Passage(isOpen: bool) =
 
 /// A write gate between the log's writer and the disk: it can block, fail and count group commits.
 type WriteGate() =
-    let mutable passage = Passage true
+    let mutable period = GatePeriod true
     let mutable failure: exn option = None
-    let mutable rounds = 0
+    let mutable groupCommits = 0
 
     /// Group commits that were written or are being written.
-    member _.GroupCommits = Volatile.Read &rounds
+    member _.GroupCommits = Volatile.Read &groupCommits
 
     /// Blocks later group commits before they are written; one that has already passed is written.
-    member _.Close() = if passage.IsOpen then Volatile.Write(&passage, Passage false)
+    member _.Close() = if period.IsOpen then Volatile.Write(&period, GatePeriod false)
 
     /// Completes when a group commit waits at the closed gate.
-    member _.Reached = passage.Reached
+    member _.Reached = period.Reached
 
-    member _.Open() = passage.Open()
+    member _.Open() = period.Open()
 
     /// The next group commit, or the one at the closed gate, fails and is not written.
     member _.Fail(cause: exn) =
         failure <- Some cause
-        passage.Open()
+        period.Open()
 
     /// Opens the gate at the end of a test: a test that fails must not wait for a writer that it holds.
     member gate.OpenAtEnd() =
@@ -52,8 +52,8 @@ type WriteGate() =
             member _.Dispose() = gate.Open() }
 
     member _.Pass() =
-        (Volatile.Read &passage).Pass()
-        Interlocked.Increment &rounds |> ignore
+        (Volatile.Read &period).Pass()
+        Interlocked.Increment &groupCommits |> ignore
 
         match failure with
         | Some cause -> raise cause
@@ -61,7 +61,13 @@ type WriteGate() =
 
 let smallLog = RaftLogOptions(WriteBufferBytes = (4L <<< 20), BlockCacheBytes = (1L <<< 20))
 
-let openStoreTraced (trace: GroupTrace | null) (options: RaftLogOptions) (directory: string) (failStop: FailStop) (gate: WriteGate option) =
+let openStoreTraced
+    (trace: RaftEventTrace | null)
+    (options: RaftLogOptions)
+    (directory: string)
+    (failStop: FailStop)
+    (gate: WriteGate option)
+    =
     let pass: Action | null =
         match gate with
         | Some gate -> Action gate.Pass
@@ -76,8 +82,8 @@ let openStore directory failStop gate = openStoreWith smallLog directory failSto
 let enqueue (store: RaftLogStore) (ops: LogOp list) = store.Enqueue(ReadOnlySpan(List.toArray ops))
 
 let sealedRecord group index term (payload: byte array) =
-    let record = LogRecord.New(term, false, ReadOnlySpan payload)
-    LogRecord.Seal(Span record, group, index)
+    let record = LogRecord.Create(term, false, ReadOnlySpan payload)
+    LogRecord.WriteChecksum(Span record, group, index)
     record
 
 let nothingApplied = AppliedState()
@@ -101,12 +107,12 @@ type Entry(term: int64, payload: byte array, snapshot: bool) =
         member _.WriteToAsync(writer, token) = writer.Invoke(ReadOnlyMemory payload, token)
 
 /// What a reader of the log was given.
-type Given = { Snapshot: int64 option; Terms: int64 list; Payloads: byte array list }
+type CollectedEntries = { Snapshot: int64 option; Terms: int64 list; Payloads: byte array list }
 
 /// Hands out everything that a read passes on.
 /// <param name="termsOnly">As DotNext asks for a term.</param>
-type Collector(termsOnly: bool) =
-    interface ILogEntryConsumer<IRaftLogEntry, Given> with
+type EntryCollector(termsOnly: bool) =
+    interface ILogEntryConsumer<IRaftLogEntry, CollectedEntries> with
         member _.LogEntryMetadataOnly = termsOnly
 
         member _.ReadAsync<'entry, 'list when 'entry :> IRaftLogEntry and 'list :> System.Collections.Generic.IReadOnlyList<'entry>>
@@ -119,27 +125,27 @@ type Collector(termsOnly: bool) =
 
                 memory.ToArray()
 
-            ValueTask<Given>(
+            ValueTask<CollectedEntries>(
                 { Snapshot = Option.ofNullable snapshotIndex
                   Terms = [ for entry in entries -> entry.Term ]
                   Payloads = [ for entry in entries -> payload entry ] }
             )
 
 /// Waiters that remember what they were told.
-type Waiters() =
-    let told = System.Collections.Concurrent.ConcurrentQueue<string>()
-    member _.Told = List.ofSeq told
+type RecordingWaiters() =
+    let notifications = System.Collections.Concurrent.ConcurrentQueue<string>()
+    member _.Notifications = List.ofSeq notifications
 
     interface IProposalWaiters with
         member _.Set(_, _) = ()
-        member _.Committed() = told.Enqueue "committed"
-        member _.Applied() = told.Enqueue "applied"
-        member _.Lost _ = told.Enqueue "lost"
-        member _.Fail(_, _) = told.Enqueue "failed"
-        member _.FreeSlot() = ()
-        member _.Settled = Task.CompletedTask
+        member _.OnCommitted() = notifications.Enqueue "committed"
+        member _.OnApplied() = notifications.Enqueue "applied"
+        member _.OnOutcomeUnknown _ = notifications.Enqueue "lost"
+        member _.Fail(_, _) = notifications.Enqueue "failed"
+        member _.AllowNextEntry() = ()
+        member _.Completion = Task.CompletedTask
 
-let member' (number: int) = GroupMember.IdOf(int64 number)
+let memberId (number: int) = GroupMemberProxy.ToMemberId(int64 number)
 
 /// One group's log with everything around it that it needs, on a store of its own.
 type GroupFixture(directory: string, gate: WriteGate option, options: RaftLogOptions, applied: AppliedState) =
@@ -157,40 +163,41 @@ type GroupFixture(directory: string, gate: WriteGate option, options: RaftLogOpt
             failStop.Dispose()
             reraise ()
 
-    let log = new GroupLog(Path.Combine(directory, "shell"), entries, progress, (fun () -> flushed))
+    let log = new DotNextLogAdapter(Path.Combine(directory, "shell"), entries, progress, (fun () -> flushed))
 
-    let trail = log :> IPersistentState
+    let persistentState = log :> IPersistentState
     new(directory, gate) = new GroupFixture(directory, gate, smallLog, nothingApplied)
     new(directory) = new GroupFixture(directory, None)
     member _.Store = store
     member _.Entries = entries
     member _.Progress = progress
     member _.FailStop = failStop
-    member _.Trail = trail
+    member _.PersistentState = persistentState
 
     member _.Flushed
         with get () = flushed
         and set value = flushed <- value
 
-    member _.AppendAsLeader(term, payload: byte array) = trail.AppendAsync(Entry(term, payload), CancellationToken.None).AsTask()
+    member _.AppendAsLeader(term, payload: byte array) = persistentState.AppendAsync(Entry(term, payload), CancellationToken.None).AsTask()
 
     member _.AppendFromLeader(start: int64, items: (int64 * byte array) list) =
         let producer = new LogEntryProducer<Entry>([| for term, payload in items -> Entry(term, payload) |])
-        trail.AppendAsync(producer :> ILogEntryProducer<Entry>, start, true, CancellationToken.None).AsTask()
+        persistentState.AppendAsync(producer :> ILogEntryProducer<Entry>, start, true, CancellationToken.None).AsTask()
 
-    member _.InstallSnapshot(index: int64, term) = trail.AppendAsync(Entry(term, [||], true), index, CancellationToken.None).AsTask()
+    member _.InstallSnapshot(index: int64, term) =
+        persistentState.AppendAsync(Entry(term, [||], true), index, CancellationToken.None).AsTask()
 
-    member _.UpdateTerm(term: int64) = trail.UpdateTermAsync(term, true, CancellationToken.None).AsTask()
+    member _.UpdateTerm(term: int64) = persistentState.UpdateTermAsync(term, true, CancellationToken.None).AsTask()
 
     member _.MayVoteFor(number: int) =
-        let candidate = member' number
-        trail.IsVotedFor &candidate
+        let candidate = memberId number
+        persistentState.IsVotedFor &candidate
 
-    member _.Commit(index: int64) = trail.CommitAsync(index, CancellationToken.None).AsTask()
+    member _.Commit(index: int64) = persistentState.CommitAsync(index, CancellationToken.None).AsTask()
 
     member _.Read(first: int64, last: int64, ?termsOnly: bool) =
-        let reader = Collector(defaultArg termsOnly false) :> ILogEntryConsumer<IRaftLogEntry, Given>
-        (trail :> IAuditTrail<IRaftLogEntry>).ReadAsync(reader, first, last, CancellationToken.None).AsTask()
+        let reader = EntryCollector(defaultArg termsOnly false) :> ILogEntryConsumer<IRaftLogEntry, CollectedEntries>
+        (persistentState :> IAuditTrail<IRaftLogEntry>).ReadAsync(reader, first, last, CancellationToken.None).AsTask()
 
     interface IAsyncDisposable with
         member _.DisposeAsync() =

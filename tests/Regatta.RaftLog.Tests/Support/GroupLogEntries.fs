@@ -12,12 +12,12 @@ let large (number: int64) (size: int) = Array.init size (fun i -> byte (number *
 /// A log with entries 1..count of the given term, appended as a leader and committed.
 let committed (log: GroupFixture) (term: int64) (count: int64) =
     task {
-        do! soon (log.UpdateTerm term)
+        do! await (log.UpdateTerm term)
 
         for index in 1L .. count do
-            let! appended = soonResult (log.AppendAsLeader(term, payload index))
+            let! appended = awaitResult (log.AppendAsLeader(term, payload index))
             Expect.equal appended index "index"
 
-        let! _ = soonResult (log.Commit count)
+        let! _ = awaitResult (log.Commit count)
         return ()
     }

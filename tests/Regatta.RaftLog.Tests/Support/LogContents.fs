@@ -7,7 +7,7 @@ open Regatta.RaftLog.Log
 
 /// An entry without its index.
 [<Struct>]
-type Content = { Term: int64; Hash: uint64 }
+type EntryDigest = { Term: int64; Hash: uint64 }
 
 let hashOf (payload: ReadOnlyMemory<byte>) = XxHash3.HashToUInt64 payload.Span
 
@@ -16,7 +16,7 @@ type LogContents =
         /// Entries up to this one are gone.
         SnapshotIndex: int64
         SnapshotTerm: int64
-        Contents: Content array
+        Contents: EntryDigest array
     }
 
     member log.Last = log.SnapshotIndex + int64 log.Contents.Length
@@ -38,30 +38,30 @@ let read (entries: EntryLog) =
 
     let contentOf (entry: StoredEntry) = { Term = entry.Term; Hash = hashOf entry.Payload }
 
-    let rec whole () =
+    let rec readConsistent () =
         let bounds = entries.Bounds
-        let snapshotIndex = bounds.First - 1L
+        let snapshotIndex = bounds.FirstIndex - 1L
 
         let snapshotTerm =
             if snapshotIndex = 0L then
                 Some 0L
             else
                 match part snapshotIndex snapshotIndex with
-                | Some read when isNull read.Entries && entries.Bounds.First = bounds.First -> Some read.SnapshotTerm
+                | Some read when isNull read.Entries && entries.Bounds.FirstIndex = bounds.FirstIndex -> Some read.SnapshotTerm
                 | _ -> None
 
         let rec contents first read =
-            if first > bounds.Last then
+            if first > bounds.LastIndex then
                 Some read
             else
-                match part first bounds.Last with
+                match part first bounds.LastIndex with
                 | Some part when not (isNull part.Entries) ->
                     let more = [| for entry in nonNull part.Entries -> contentOf entry |]
                     if more.Length = 0 then None else contents (first + int64 more.Length) (read @ [ more ])
                 | _ -> None
 
-        match snapshotTerm, contents bounds.First [] with
+        match snapshotTerm, contents bounds.FirstIndex [] with
         | Some term, Some parts -> { SnapshotIndex = snapshotIndex; SnapshotTerm = term; Contents = Array.concat parts }
-        | _ -> whole ()
+        | _ -> readConsistent ()
 
-    whole ()
+    readConsistent ()

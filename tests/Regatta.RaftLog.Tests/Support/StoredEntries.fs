@@ -19,7 +19,7 @@ let scan (store: RaftLogStore) group =
         1L,
         Int64.MaxValue - 1L,
         (fun index record ->
-            found.Add(index, LogRecord.Term(ReadOnlySpan record), LogRecord.Payload(record).ToArray())
+            found.Add(index, LogRecord.ReadTerm(ReadOnlySpan record), LogRecord.GetPayload(record).ToArray())
             true)
     )
 
@@ -35,8 +35,8 @@ let withStore directory body =
 /// Writes entries 1..count of a group, each in its own group commit, after a hard state.
 let fill (store: RaftLogStore) group count size =
     task {
-        do! soon (enqueue store [ LogOp.Put(group, HardState(3L, 0L, 0L, 0L)) ])
+        do! await (enqueue store [ LogOp.Put(group, HardState(3L, 0L, 0L, 0L)) ])
 
         for index in 1L .. int64 count do
-            do! soon (enqueue store [ LogOp.Put(group, index, sealedRecord group index 3L (payload (int index) size)) ])
+            do! await (enqueue store [ LogOp.Put(group, index, sealedRecord group index 3L (payload (int index) size)) ])
     }

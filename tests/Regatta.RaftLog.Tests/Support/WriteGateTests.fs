@@ -25,7 +25,7 @@ let tests =
                   try
                       for closing in 1 .. Scale.pick 2_000 100_000 do
                           gate.Close()
-                          do! soon gate.Reached
+                          do! await gate.Reached
                           let before = gate.GroupCommits
                           Thread.SpinWait 20
                           Expect.equal gate.GroupCommits before $"none goes on through closing {closing}"

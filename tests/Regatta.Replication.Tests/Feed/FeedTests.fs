@@ -13,7 +13,7 @@ let private incarnation = Incarnation(Guid.Parse "6c1f7a52-39a5-4b7e-9d5c-0d2b8d
 
 /// A table with so many puts of one value.
 let private tableWith (value: string) count =
-    let group = ScriptedGroup(incarnation, IsEager = true)
+    let group = ScriptedGroup(incarnation, AppliesAtOnce = true)
 
     for number in 1..count do
         let bytes (text: string) = ReadOnlyMemory(Encoding.UTF8.GetBytes text)

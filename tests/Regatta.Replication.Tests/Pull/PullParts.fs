@@ -22,9 +22,9 @@ type ScriptedGroup(incarnation: Incarnation) =
     member _.Proposed = [ for struct (command, _) in proposals -> command ]
     member _.Store = store
     member _.Revision = (store :> ITableReader).Revision
-    member _.Answer(index: int, outcome: ProposalOutcome) = (let struct (_, answer) = proposals[index] in answer.SetResult outcome)
+    member _.Complete(index: int, outcome: ProposalOutcome) = (let struct (_, answer) = proposals[index] in answer.SetResult outcome)
 
-    member group.Fail index = group.Answer(index, ProposalOutcome.Failed(GroupFailure.NoLeader, "no leader"))
+    member group.Fail index = group.Complete(index, ProposalOutcome.Failed(GroupFailure.NoLeader, "no leader"))
 
     /// All that have no answer yet.
     member _.FailAll() =
@@ -40,14 +40,14 @@ type ScriptedGroup(incarnation: Incarnation) =
         let mutable result: CommandResult | null = null
 
         let results =
-            { new ICommandResults with
-                member _.Set(_, given) = result <- given }
+            { new ICommandResultSink with
+                member _.Set(_, value) = result <- value }
 
-        TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(entries, 1L, writer.ToPayload(), results) |])
-        group.Answer(index, ProposalOutcome.Applied(nonNull result))
+        TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(entries, 1L, writer.ToPayload(), results) |])
+        group.Complete(index, ProposalOutcome.Applied(nonNull result))
 
     /// Whether proposals are applied at once.
-    member val IsEager = false with get, set
+    member val AppliesAtOnce = false with get, set
 
     interface ITableGroup with
         member _.GroupId = incarnation.Number
@@ -57,18 +57,18 @@ type ScriptedGroup(incarnation: Incarnation) =
         member group.ProposeAsync(command, _) =
             let answer = TaskCompletionSource<ProposalOutcome>()
             proposals.Add(struct (command, answer))
-            if group.IsEager then group.Apply(proposals.Count - 1)
+            if group.AppliesAtOnce then group.Apply(proposals.Count - 1)
             ValueTask<ProposalOutcome> answer.Task
 
         member _.WaitForRevisionAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())
         member _.WaitForCompactionAsync(_, _) = raise (NotSupportedException())
-        member _.LastQuorumContactAsync _ = raise (NotSupportedException())
+        member _.GetLastQuorumContactAsync _ = raise (NotSupportedException())
         member _.MoveLeaderAsync(_, _) = raise (NotSupportedException())
         member _.Term = 1L
         member _.LeaderNodeId = 1L
         member _.Fault = null
-        member _.Withheld = null
+        member _.UnavailableReason = null
         member _.Status = raise (NotSupportedException())
         member _.DisposeAsync() = ValueTask.CompletedTask
 
@@ -78,11 +78,11 @@ type ScriptedLeader(streams: PulledItem list list) =
     let mutable opened = 0
 
     /// Streams that were asked for.
-    member _.Opened = opened
+    member _.OpenedCount = opened
 
-    interface ILeaderSite with
-        member _.TablesAsync _ = raise (NotSupportedException())
-        member _.BreakAsync(_, _, _, _) = System.Threading.Tasks.Task.FromResult false
+    interface ILeaderSiteClient with
+        member _.ListTablesAsync _ = raise (NotSupportedException())
+        member _.RequestHistoryBreakAsync(_, _, _, _) = System.Threading.Tasks.Task.FromResult false
 
         member _.PullAsync(_, _, token) =
             let mutable rest = streams |> List.item (min opened (streams.Length - 1))

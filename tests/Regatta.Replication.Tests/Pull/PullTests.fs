@@ -18,29 +18,31 @@ open Regatta.Storage
 let private history = Guid "0b35b0cd-d6cb-41fd-8eb0-1d1e4f7eb1d5"
 let private incarnation = Incarnation(history, 7L)
 let private put: TableCommand = PutCommand(ReadOnlyMemory "k"B, ReadOnlyMemory "v"B, false)
-let private commands revisions = ImmutableArray.CreateRange(revisions |> Seq.map (fun revision -> RevisedCommand(revision, put)))
+let private commands revisions = ImmutableArray.CreateRange(revisions |> Seq.map (fun revision -> RevisionedCommand(revision, put)))
 let private batch before = ReplicatedBatch(incarnation, before, ImmutableArray.Create put)
 
 /// What is left of a batch: the revision before it, and for each of its commands whether it changes something.
 let private shape (batch: ReplicatedBatch | null) =
-    batch |> Option.ofObj |> Option.map (fun batch -> batch.Before, [ for command in batch.Commands -> command = put ])
+    batch
+    |> Option.ofObj
+    |> Option.map (fun batch -> batch.BaseRevision, [ for command in batch.Commands -> command = put ])
 
 let private histories =
     let next revision gap revisions =
-        let history = PulledHistory(incarnation, revision, gap)
-        shape (history.Next(commands revisions)), history.Revision
+        let history = PulledBatchBuilder(incarnation, revision, gap)
+        shape (history.NextBatch(commands revisions)), history.LastBatchedRevision
 
-    let refuses revisions why () =
+    let refuses revisions reason () =
         try
             next 5L 2 revisions |> ignore
             failtest $"%A{revisions} are taken"
         with :? InvalidDataException as e ->
-            Expect.equal e.Message why "why"
+            Expect.equal e.Message reason "why"
 
     [ testCase "a batch starts directly after the previous one" (fun () ->
-          let history = PulledHistory(incarnation, 5L, 0)
-          Expect.equal (shape (history.Next(commands [ 6L; 7L ]))) (Some(5L, [ true; true ])) "the first"
-          Expect.equal (shape (history.Next(commands [ 8L ]))) (Some(7L, [ true ])) "the second")
+          let history = PulledBatchBuilder(incarnation, 5L, 0)
+          Expect.equal (shape (history.NextBatch(commands [ 6L; 7L ]))) (Some(5L, [ true; true ])) "the first"
+          Expect.equal (shape (history.NextBatch(commands [ 8L ]))) (Some(7L, [ true ])) "the second")
       testCase "revisions that the table already has are skipped" (fun () ->
           Expect.equal (next 5L 0 [ 4L; 5L; 6L ]) (Some(5L, [ true ]), 6L) "one is new"
           Expect.equal (next 5L 0 [ 3L; 4L; 5L ]) (None, 5L) "none is new"
@@ -62,11 +64,11 @@ let private windows =
     let windowOf bytes =
         let group = ScriptedGroup incarnation
         let failed = new CancellationTokenSource()
-        let window = PullWindow(group, bytes, failed, CancellationToken.None)
+        let window = PulledChangeProposer(group, bytes, failed, CancellationToken.None)
         group, failed, (fun before -> window.AddAsync(batch before, failed.Token)), window
 
     let proposed (group: ScriptedGroup) =
-        [ for command in group.Proposed -> (command :?> ReplicatedBatch).Before, (command :?> ReplicatedBatch).Commands.Length ]
+        [ for command in group.Proposed -> (command :?> ReplicatedBatch).BaseRevision, (command :?> ReplicatedBatch).Commands.Length ]
 
     let size = EntryWriter.Measure(batch 0L)
 
@@ -74,11 +76,11 @@ let private windows =
           let group, _, add, window = windowOf 1L
 
           let release before =
-              let command: TableCommand = ReleaseCommand(incarnation, before, before + 64L, Staging())
+              let command: TableCommand = ReleaseCommand(incarnation, before, before + 64L, StagedRevisionScheme())
               window.AddAsync(ReplicatedBatch(incarnation, before, ImmutableArray.Create command), CancellationToken.None)
 
           Expect.all [ add 0L; release 1L ] _.IsCompletedSuccessfully "there is room"
-          Expect.isGreaterThan (window.HoldBelow 129L) 0L "held bytes"
+          Expect.isGreaterThan (window.HoldUntilRevision 129L) 0L "held bytes"
           group.Apply 0
           Expect.equal (proposed group) [ 0L, 1 ] "before the retraction"
           Expect.isTrue (release 65L).IsCompletedSuccessfully "the retraction does not wait"
@@ -94,12 +96,12 @@ let private windows =
           Expect.isFalse draining.IsCompleted "they are on their way"
           group.Apply 1
           Expect.isTrue draining.IsCompletedSuccessfully "nothing is"
-          Expect.equal (group.Revision, window.Failure) (4L, null) "all are applied"
+          Expect.equal (group.Revision, window.FailureReason) (4L, null) "all are applied"
           add 4L |> ignore
           Expect.equal (proposed group) [ 0L, 1; 1L, 3; 4L, 1 ] "the next one goes at once again")
       testCase "a large range delete ends its entry, and small ones do not" (fun () ->
           let group, _, _, window = windowOf 1_000_000L
-          group.IsEager <- true
+          group.AppliesAtOnce <- true
           // Each KiB of a value counts as a key.
           let large key : TableCommand = PutCommand(ReadOnlyMemory(key: byte array), ReadOnlyMemory(Array.zeroCreate (11 <<< 20)), false)
           let delete key : TableCommand = DeleteRangeCommand(KeyRange.WithPrefix(ReadOnlyMemory(key: byte array)), false, false)
@@ -109,7 +111,7 @@ let private windows =
               |> ignore
 
           Expect.equal (proposed group) [ 0L, 3; 3L, 2; 5L, 1; 6L, 2 ] "proposed"
-          Expect.equal (group.Revision, window.Failure) (8L, null) "all are applied")
+          Expect.equal (group.Revision, window.FailureReason) (8L, null) "all are applied")
       testCase "the number of waiting commands is limited" (fun () ->
           let group, _, add, _ = windowOf (2L * size)
           let adding = [ for before in 0L .. 3L -> add before ]
@@ -134,7 +136,7 @@ let private windows =
           isCancelled waiting
           isCancelled (add 2L)
           Expect.equal (proposed group) [ 0L, 1 ] "proposed"
-          Expect.equal window.Failure "no leader" "the reason"
+          Expect.equal window.FailureReason "no leader" "the reason"
           Expect.isTrue (window.DrainAsync().IsCompletedSuccessfully) "nothing is on its way")
       testCase "after a skipped batch no other one is proposed, even if the table has reached its start by other means" (fun () ->
           let group, failed, add, window = windowOf 1_000_000L
@@ -148,12 +150,12 @@ let private windows =
 
           Expect.equal (group.Revision, proposed group) (1L, [ 0L, 1; 0L, 1 ]) "the other puller's is applied, and nothing on top of it"
 
-          Expect.stringContains (nonNull window.Failure) "revision 1, not at 0" "the reason") ]
+          Expect.stringContains (nonNull window.FailureReason) "revision 1, not at 0" "the reason") ]
 
 /// A puller on a leader site that says this; the group, and what the puller says after a second.
 let private pull compares streams check =
     let time = FakeTimeProvider()
-    let group = ScriptedGroup(incarnation, IsEager = true)
+    let group = ScriptedGroup(incarnation, AppliesAtOnce = true)
     let leader = ScriptedLeader streams
 
     let puller = TablePuller(group, "t", incarnation, compares, leader, PullOptions(), Random 1, time, NullLogger.Instance)
@@ -165,10 +167,10 @@ let private pull compares streams check =
     stop.Cancel()
     Expect.isTrue running.IsCompletedSuccessfully "it stops"
 
-let private isRefused compares item state () =
+let private expectRefused compares item state () =
     pull compares [ [ item ] ] (fun (group, leader, status) ->
         Expect.isEmpty group.Proposed "proposed"
-        Expect.isGreaterThan leader.Opened 1 "the stream ends, and another one is asked for"
+        Expect.isGreaterThan leader.OpenedCount 1 "the stream ends, and another one is asked for"
         Expect.equal status.State state "state"
         Expect.isNotEmpty status.Reason "reason"
         Expect.equal status.LeaderSiteRevision 0L "what another history has come to says nothing")
@@ -182,39 +184,41 @@ let private incarnations =
             Expect.equal (group.Revision, status.State) (1L, PullState.Following) "revision and state")
 
     [ testCase "messages with the table's incarnation are applied" (isTaken true (item 1L incarnation))
-      testCase "messages without an incarnation are not applied" (isRefused true unnamed PullState.Fenced)
-      testCase "messages with another history are not applied" (isRefused true (item 1L (Incarnation(Guid.Empty, 7L))) PullState.Fenced)
-      testCase "messages with an earlier incarnation are not applied" (isRefused true (item 1L (Incarnation(history, 6L))) PullState.Fenced)
+      testCase "messages without an incarnation are not applied" (expectRefused true unnamed PullState.Fenced)
+      testCase "messages with another history are not applied" (expectRefused true (item 1L (Incarnation(Guid.Empty, 7L))) PullState.Fenced)
+      testCase
+          "messages with an earlier incarnation are not applied"
+          (expectRefused true (item 1L (Incarnation(history, 6L))) PullState.Fenced)
       testCase
           "messages with a later incarnation are not applied, and the puller waits for the catalogue"
-          (isRefused true (item 1L (Incarnation(history, 8L))) PullState.CatchingUp)
+          (expectRefused true (item 1L (Incarnation(history, 8L))) PullState.CatchingUp)
       testCase "from a Go Regatta leader site, messages without an incarnation are applied" (isTaken false unnamed)
       testCase
           "from a Go Regatta leader site, messages with an incarnation are not applied"
-          (isRefused false (item 1L incarnation) PullState.Fenced)
+          (expectRefused false (item 1L incarnation) PullState.Fenced)
       testCase "a fenced table asks for a snapshot once the leader site has compacted its revision" (fun () ->
-          let answer (said: FeedItem) = [ PulledItem(said, 9L, Nullable incarnation) ]
+          let answer (feedItem: FeedItem) = [ PulledItem(feedItem, 9L, Nullable incarnation) ]
           let forked = item 1L incarnation :: answer (FeedItem.Diverged incarnation)
           pull true [ forked ] (fun (_, _, status) -> Expect.equal status.State PullState.Fenced "before")
 
           pull true [ forked; answer (FeedItem.UseSnapshot()) ] (fun (_, _, status) ->
               Expect.equal status.State PullState.Snapshot "after"))
       testCase "the leader site's revision is the one of the current stream, also if it is lower than before" (fun () ->
-          let ends revision = PulledItem(FeedItem.End(), revision, Nullable incarnation)
+          let endItem revision = PulledItem(FeedItem.End(), revision, Nullable incarnation)
 
-          pull true [ [ item 1L incarnation; ends 9L ]; [ ends 1L ] ] (fun (_, leader, status) ->
-              Expect.equal leader.Opened 2 "streams"
+          pull true [ [ item 1L incarnation; endItem 9L ]; [ endItem 1L ] ] (fun (_, leader, status) ->
+              Expect.equal leader.OpenedCount 2 "streams"
               Expect.equal (status.State, status.LeaderSiteRevision) (PullState.Following, 1L) "what the puller says")) ]
 
 /// A follower that needs a snapshot, and a source that has it at once or fails.
-let private needing (stage: unit -> Task<InstallCommand>) check =
+let private withSnapshotNeeded (stage: unit -> Task<InstallCommand>) check =
     let time = FakeTimeProvider()
     let group = ScriptedGroup(incarnation)
     let leader = ScriptedLeader [ [ PulledItem(FeedItem.UseSnapshot(), 9L, Nullable incarnation) ] ]
 
     let states =
         { new ISnapshotSource with
-            member _.StageAsync(_, _, _, _, _) = stage () }
+            member _.DownloadAndStageAsync(_, _, _, _, _) = stage () }
 
     let puller = TablePuller(group, "t", incarnation, true, leader, PullOptions(), Random 1, time, NullLogger.Instance, states)
 
@@ -229,12 +233,13 @@ let private needing (stage: unit -> Task<InstallCommand>) check =
 /// it may be. Returns the revisions of the proposed snapshots.
 let private snapshotsOfRing (compacted: int64 list) =
     let time, group = FakeTimeProvider(), ScriptedGroup incarnation
-    let stream revision = [ PulledItem(FeedItem.UseSnapshot(), 999L, Nullable incarnation, Compacted = revision, IsStaged = true) ]
+    let stream revision = [ PulledItem(FeedItem.UseSnapshot(), 999L, Nullable incarnation, CompactedRevision = revision, IsStaged = true) ]
     let leader = ScriptedLeader(List.map stream compacted)
 
     let states =
         { new ISnapshotSource with
-            member _.StageAsync(_, _, _, least, _) = Task.FromResult(InstallCommand(incarnation, least, ChainHash(), UInt128.Zero)) }
+            member _.DownloadAndStageAsync(_, _, _, minRevision, _) =
+                Task.FromResult(InstallCommand(incarnation, minRevision, ChainHash(), UInt128.Zero)) }
 
     let options, random, log = PullOptions(), Random 1, NullLogger.Instance
     let puller = TablePuller(group, "t", incarnation, true, leader, options, random, time, log, states)
@@ -256,7 +261,7 @@ let private installations =
           (fun () ->
               let install () = Task.FromResult(InstallCommand(incarnation, 9L, ChainHash(), UInt128.Zero))
 
-              needing install (fun (time, group, puller) ->
+              withSnapshotNeeded install (fun (time, group, puller) ->
                   Expect.hasLength group.Proposed 1 "the installation"
                   group.Fail 0
                   Expect.hasLength group.Proposed 1 "not at once again"
@@ -274,7 +279,7 @@ let private installations =
                   tries <- tries + 1
                   Task.FromException<InstallCommand>(StorageCorruptionException "current is damaged")
 
-              needing damaged (fun (time, group, puller) ->
+              withSnapshotNeeded damaged (fun (time, group, puller) ->
                   Expect.equal tries 1 "not at once again"
                   Expect.equal (puller.Status.State, puller.Status.Reason) (PullState.Refused, "current is damaged") "state"
                   time.Advance(TimeSpan.FromSeconds 1.)

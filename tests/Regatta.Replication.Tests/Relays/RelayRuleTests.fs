@@ -17,45 +17,49 @@ let private offer (staleness: float list) =
     UpstreamOffer(staleness |> List.mapi (fun table age -> int64 table, seconds age) |> readOnlyDict)
 
 /// Where a node moves while the offers stay the same, and after how many seconds.
-let private move (own: float list) (current: int) (offers: UpstreamOffer list) =
-    let choice = UpstreamChoice(seconds 2.)
-    let candidates = offers |> List.mapi (fun rank one -> UpstreamCandidate(rank, one))
+let private simulateMove (local: float list) (current: int) (offers: UpstreamOffer list) =
+    let choice = UpstreamSwitchPolicy(seconds 2.)
+    let candidates = offers |> List.mapi (fun rank candidateOffer -> UpstreamCandidate(rank, candidateOffer))
 
     [ 0..60 ]
     |> List.tryPick (fun now ->
-        choice.Choose(offer own, candidates, current, seconds now, seconds now)
+        choice.Choose(offer local, candidates, current, seconds now, seconds now)
         |> Option.ofNullable
         |> Option.map (fun next -> next, now))
 
 let private choices =
-    let fetching = UpstreamOffer((offer [ 0. ]).Staleness, Fetching = HashSet [ 1L ])
+    let fetching = UpstreamOffer((offer [ 0. ]).StalenessByGroup, FetchingTables = HashSet [ 1L ])
 
-    [ "takes the first upstream that answers at once", move [ 9. ] -1 [ offer []; offer [ 0.5 ]; offer [ 0. ] ], Some(1, 0)
-      "leaves an upstream that does not answer", move [ 1. ] 0 [ offer []; offer [ 0.5 ]; offer [ 0. ] ], Some(1, 1)
-      "stays if all are stale", move [ 9. ] 0 [ offer [ 9. ]; offer [ 8. ] ], None
-      "does not move to an upstream that is staler than itself", move [ 3. ] 0 [ offer []; offer [ 9. ] ], None
-      "leaves for one table although another is stale everywhere", move [ 99.; 3. ] 0 [ offer [ 99.; 3. ]; offer [ 99.; 0. ] ], Some(1, 1)
-      "leaves a relay that lacks a table", move [ 0.; 9. ] 0 [ offer [ 0. ]; offer [ 0.; 0. ] ], Some(1, 1)
-      "leaves a failed relay that alone has deleted tables", move [ 9.; 9.; 9. ] 0 [ offer [ 9.; 9.; 9. ]; offer [ 0. ] ], Some(1, 1)
-      "waits for a relay that fetches a table", move [ 0.; 9. ] 0 [ fetching; offer [ 0.; 0. ] ], Some(1, 30)
-      "returns to the preferred upstream", move [ 0. ] 1 [ offer [ 0.5 ]; offer [ 0. ] ], Some(0, 2)
-      "does not return to one that nearly lags", move [ 0. ] 1 [ offer [ 1.5 ]; offer [ 0. ] ], None ]
-    |> List.map (fun (name, found, expected) -> test $"a node {name}" { Expect.equal found expected "candidate and second" })
+    [ "takes the first upstream that answers at once", simulateMove [ 9. ] -1 [ offer []; offer [ 0.5 ]; offer [ 0. ] ], Some(1, 0)
+      "leaves an upstream that does not answer", simulateMove [ 1. ] 0 [ offer []; offer [ 0.5 ]; offer [ 0. ] ], Some(1, 1)
+      "stays if all are stale", simulateMove [ 9. ] 0 [ offer [ 9. ]; offer [ 8. ] ], None
+      "does not move to an upstream that is staler than itself", simulateMove [ 3. ] 0 [ offer []; offer [ 9. ] ], None
+      "leaves for one table although another is stale everywhere",
+      simulateMove [ 99.; 3. ] 0 [ offer [ 99.; 3. ]; offer [ 99.; 0. ] ],
+      Some(1, 1)
+      "leaves a relay that lacks a table", simulateMove [ 0.; 9. ] 0 [ offer [ 0. ]; offer [ 0.; 0. ] ], Some(1, 1)
+      "leaves a failed relay that alone has deleted tables",
+      simulateMove [ 9.; 9.; 9. ] 0 [ offer [ 9.; 9.; 9. ]; offer [ 0. ] ],
+      Some(1, 1)
+      "waits for a relay that fetches a table", simulateMove [ 0.; 9. ] 0 [ fetching; offer [ 0.; 0. ] ], Some(1, 30)
+      "returns to the preferred upstream", simulateMove [ 0. ] 1 [ offer [ 0.5 ]; offer [ 0. ] ], Some(0, 2)
+      "does not return to one that nearly lags", simulateMove [ 0. ] 1 [ offer [ 1.5 ]; offer [ 0. ] ], None ]
+    |> List.map (fun (name, actual, expected) -> test $"a node {name}" { Expect.equal actual expected "candidate and second" })
 
 let private flapping =
     test "a node waits longer each time before it returns to a relay that fails under its load" {
-        let choice = UpstreamChoice(seconds 2.)
+        let choice = UpstreamSwitchPolicy(seconds 2.)
         let now = ref 0
 
         let secondsUntilMove (current: int) (relay: float) =
-            let began = now.Value
+            let startedAt = now.Value
             let candidates = [ UpstreamCandidate(0, offer [ relay ]); UpstreamCandidate(1, offer [ 0. ]) ]
 
             while not (choice.Choose(offer [ relay ], candidates, current, seconds now.Value, seconds now.Value).HasValue) do
                 now.Value <- now.Value + 1
 
             choice.Reset()
-            now.Value - began
+            now.Value - startedAt
 
         let waits =
             [ for wellFor in [ 0; 0; 0; 0; 0; 60 ] do
@@ -71,8 +75,8 @@ let private serving =
         let served hasHandedOver =
             [ for table, caller in List.allPairs [ 0; 1 ] [ 0; 1; 2 ] do
                   for hasArrived, isFenced in List.allPairs [ true; false ] [ true; false ] do
-                      let own = RelayedTable(epoch table, hasArrived, isFenced)
-                      let refusal = RelayRules.Refusal(own, epoch 1, epoch caller, hasHandedOver)
+                      let localTable = RelayedTable(epoch table, hasArrived, isFenced)
+                      let refusal = RelayRules.GetRefusal(localTable, epoch 1, epoch caller, hasHandedOver)
                       if not refusal.HasValue then table, caller, hasArrived && not isFenced ]
 
         Expect.equal (served false) [ 1, 1, true ] "epochs of table and caller"
@@ -88,7 +92,7 @@ let private verdicts =
 
         let ahead = [ Nullable(epoch 0); Nullable(epoch 1); Nullable() ] |> List.map (isBehind (FeedItem.LeaderBehind()))
         Expect.equal ahead [ false; true; true ] "the caller's table has an earlier epoch, the same, an unknown one"
-        let other = [ for own in 4L .. 6L -> isBehind (FeedItem.Diverged(incarnation own)) (Nullable()) ]
+        let other = [ for localRevision in 4L .. 6L -> isBehind (FeedItem.Diverged(incarnation localRevision)) (Nullable()) ]
         Expect.equal other [ true; false; false ] "the relay has an earlier incarnation, the same, a later one"
     }
 

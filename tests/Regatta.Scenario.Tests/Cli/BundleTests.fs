@@ -21,9 +21,9 @@ let private unzip (path: string) =
 let private fileOf (node: Node) (name: string) = $"127.0.0.1_{node.Ports.Clients}/{name}"
 
 let private secrets =
-    drill "has the log, the options and the process's metrics, but no planted key, value or secret" (fun fleet ->
+    onRealNodes "has the log, the options and the process's metrics, but no planted key, value or secret" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let bundle, plan = fleet.Path "report.zip", fleet.Path "plan.yaml"
             let issuer = [ "--access.oidc-issuer"; "https://user:planted-password@127.0.0.1:1"; "--access.oidc-client-id"; "app" ]
             let! home = tls.Leader([ "--tables.names"; "default,flags"; "--tables.token"; "planted-token" ] @ issuer)
@@ -43,7 +43,7 @@ let private secrets =
                       "release start flags --yes -m planted-release"
                       "release abort flags -m planted-reason" ]
 
-            do! fleet.Logs "planted-reason"
+            do! fleet.WaitForLog "planted-reason"
 
             let privateKeys =
                 [ for file in [ tls.File "127.0.0.1.key"; tls.File "join-ca.key"; (joinedFiles shop).Key ] -> File.ReadAllLines(file)[2] ]
@@ -77,7 +77,7 @@ let private secrets =
         })
 
 let private outage =
-    drill "finds the other nodes, and has what is left while one node after the other goes down" (fun fleet ->
+    onRealNodes "finds the other nodes, and has what is left while one node after the other goes down" (fun fleet ->
         task {
             let nodes, bundle = fleet.LeaderSite(3, named "eu"), fleet.Path "report.zip"
             do! Fleet.Start nodes

@@ -19,7 +19,7 @@ let private history =
             let headers = Metadata()
             headers.Add("regatta-message", "through%20etcd")
             let put = Etcd.PutRequest(Key = bytes "a", Value = bytes "1")
-            let! _ = Etcd.KV.KVClient(follower.Etcd).PutAsync(put, headers, deadlineIn patience)
+            let! _ = Etcd.KV.KVClient(follower.Etcd).PutAsync(put, headers, deadlineIn testTimeout)
             let! token = output (leader.Run "access token create alice")
             do! succeeds (leader.Run $"access grant * * admin --token {token}")
             do! succeeds (leader.Run $"kv put a 2 -m 100%%41,größer --token {token}")
@@ -27,8 +27,8 @@ let private history =
             let! refused = follower.Run $"kv put a 3 -m {String('ü', 513)}"
             Expect.stringContains refused.Errors "at most 1024 bytes" "a message that is too long"
 
-            let! shown = output (leader.Run "kv history a -o simple")
-            let rows = [ for line in shown.Split '\n' -> line.Split '\t' ]
+            let! printed = output (leader.Run "kv history a -o simple")
+            let rows = [ for line in printed.Split '\n' -> line.Split '\t' ]
 
             Expect.equal
                 [ for row in rows -> row[2], row[4], row[5] ]
@@ -38,7 +38,7 @@ let private history =
             Expect.all rows (fun row -> row[1] <> "-") "every change has a time"
             do! succeeds (follower.Run "site promote")
             let! after = output (follower.Run "kv history a -o simple")
-            Expect.equal after shown "the history at the new leader site"
+            Expect.equal after printed "the history at the new leader site"
         })
 
 let private reverting =
@@ -52,7 +52,7 @@ let private reverting =
             let revert (state: V1Ext.PastState) =
                 task {
                     try
-                        let! reply = client.RevertAsync(state, patiently ())
+                        let! reply = client.RevertAsync(state, withTestTimeout ())
                         return $"changed {reply.Changed}"
                     with :? RpcException as e ->
                         return Channels.ErrorDetails.Of(e).Reason
@@ -67,7 +67,7 @@ let private reverting =
             Expect.equal late "CONDITION_FAILED" "deleted after the plan"
             use plan = client.Compare(past "default" "a")
             let! _ = plan.ResponseStream.MoveNext()
-            Expect.equal [ for one in plan.ResponseStream.Current.Differences -> one.Then.Value ] [ bytes "1" ] "the plan"
+            Expect.equal [ for difference in plan.ResponseStream.Current.Differences -> difference.Then.Value ] [ bytes "1" ] "the plan"
 
             let file = fleet.Path "plan.yaml"
             File.WriteAllText(file, "rings:\n  - name: first\n    sites: [edge]\n")
@@ -131,7 +131,7 @@ let private load =
         })
 
 let private oversized =
-    drill "a request in JSON has the same size limit as a binary one" (fun fleet ->
+    onRealNodes "a request in JSON has the same size limit as a binary one" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let put = V1.PutRequest(Table = bytes "default", Key = bytes "a", Value = bytes (String.replicate 4_500_000 "x"))

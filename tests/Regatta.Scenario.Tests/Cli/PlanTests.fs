@@ -12,8 +12,8 @@ let private plans =
         task {
             let! node = fleet.Leader()
             let! _ = node.Put("a", "1")
-            let place = fleet.Path "backups"
-            do! node.Run $"backup create {place}" |> succeeds
+            let location = fleet.Path "backups"
+            do! node.Run $"backup create {location}" |> succeeds
             let! _ = node.Put("b", "2")
             let! revision = node.Put("c", "3")
 
@@ -22,7 +22,7 @@ let private plans =
                   "kv del a c", "2 keys"
                   "kv del --prefix a", "1 key "
                   $"table revert default --to {revision - 2L}", "delete 2 keys"
-                  $"backup restore {place} --replace", $"3 keys at revision {revision}"
+                  $"backup restore {location} --replace", $"3 keys at revision {revision}"
                   "table adopt default", "3 keys"
                   "node remove 1", "remove node 1" ] do
                 let! refused = node.Run command
@@ -48,46 +48,48 @@ let private leases =
         task {
             let! node = fleet.Leader()
             let client = Etcd.Lease.LeaseClient node.Etcd
-            let! ended = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
-            let! living = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
+            let! endedLease = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), withTestTimeout ())
+            let! liveLease = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), withTestTimeout ())
 
             for key in [ "deleted"; "plain"; "taken"; "written" ] do
                 do! node.Run $"kv put {key} old" |> succeeds
 
             do! node.Run "kv put session old --ttl 1h" |> succeeds
-            let! before = node.Put("lock/a", "a", ended.ID)
-            let! _ = client.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = ended.ID), patiently ())
-            let! _ = node.Put("lock/b", "b", living.ID)
+            let! before = node.Put("lock/a", "a", endedLease.ID)
+            let! _ = client.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = endedLease.ID), withTestTimeout ())
+            let! _ = node.Put("lock/b", "b", liveLease.ID)
             do! node.Run "kv del session" |> succeeds
             let! _ = node.Put("plain", "new")
             let content () = node.Run "kv get --all -o simple" |> output
 
             let! reverted = node.Run $"table revert default --to {before} --yes" |> output
-            let! found = content ()
+            let! actual = content ()
 
             Expect.equal
-                found
+                actual
                 "deleted\told\nlock/b\tb\nplain\told\ntaken\told\nwritten\told"
                 "the lock that is held stays, and no other returns"
 
             Expect.stringContains reverted "changed 1\nskipped 3" "the counts"
 
             let! locks =
-                Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "lock/", RangeEnd = bytes "lock0"), patiently ())
+                Etcd.KV
+                    .KVClient(node.Etcd)
+                    .RangeAsync(Etcd.RangeRequest(Key = bytes "lock/", RangeEnd = bytes "lock0"), withTestTimeout ())
 
-            Expect.equal [ for lock in locks.Kvs -> lock.Key, lock.Lease ] [ bytes "lock/b", living.ID ] "the locks through etcd's API"
+            Expect.equal [ for lock in locks.Kvs -> lock.Key, lock.Lease ] [ bytes "lock/b", liveLease.ID ] "the locks through etcd's API"
 
             // The plan skips this key for its lease, and the lease ends before the confirmation.
-            let! brief = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
-            let! _ = node.Put("taken", "leased", brief.ID)
+            let! shortLease = client.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), withTestTimeout ())
+            let! _ = node.Put("taken", "leased", shortLease.ID)
             let! planned = node.Put("plain", "new")
-            let! _ = client.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = brief.ID), patiently ())
+            let! _ = client.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = shortLease.ID), withTestTimeout ())
             let! _ = node.Put("written", "meanwhile")
             do! node.Run "kv del deleted" |> succeeds
             let request = V1Ext.PastState(Table = bytes "default", Revision = uint64 before, PlannedAt = uint64 planned)
-            let! _ = V1Ext.History.HistoryClient(node.V1).RevertAsync(request, patiently ())
-            let! found = content ()
-            Expect.equal found "lock/b\tb\nplain\told\nwritten\tmeanwhile" "only what the plan has shown is reverted"
+            let! _ = V1Ext.History.HistoryClient(node.V1).RevertAsync(request, withTestTimeout ())
+            let! actual = content ()
+            Expect.equal actual "lock/b\tb\nplain\told\nwritten\tmeanwhile" "only what the plan has shown is reverted"
         })
 
 let tests = testList "plans" [ Tier.medium plans; Tier.medium leases ]

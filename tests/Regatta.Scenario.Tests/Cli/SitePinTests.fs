@@ -36,7 +36,7 @@ let private mixed =
                   "node remove 1 --yes"
                   "table adopt default --yes"
                   "table move-leader default --to 1" ] do
-                do! runAt [ us[0]; asia ] line |> fails $"{us[0].Endpoint} is in us, {asia.Endpoint} is in asia"
+                do! runAt [ us[0]; asia ] line |> expectFailure $"{us[0].Endpoint} is in us, {asia.Endpoint} is in asia"
         })
 
 let private silent =
@@ -45,7 +45,7 @@ let private silent =
             let! _, us, asia = threeSites fleet
             do! us[0].Stop()
             do! sleep 15_000.
-            do! runAt [ us[0]; asia ] "site promote" |> fails $"cannot tell whether {us[0].Endpoint} is a node of asia"
+            do! runAt [ us[0]; asia ] "site promote" |> expectFailure $"cannot tell whether {us[0].Endpoint} is a node of asia"
             let! promoted = runAt us "site promote"
             Expect.stringContains promoted.Errors "us is now the leader site" "with the endpoints of one site"
         })
@@ -55,12 +55,12 @@ let private redirected =
         task {
             let! _, us, asia = threeSites fleet
             let balancer = fleet.Link()
-            balancer.LeadTo(Some us[0].Ports.Clients)
+            balancer.ForwardTo(Some us[0].Ports.Clients)
 
             use errors =
                 { new StringWriter() with
                     member writer.WriteLine(line: string | null) =
-                        balancer.LeadTo(Some asia.Ports.Clients)
+                        balancer.ForwardTo(Some asia.Ports.Clients)
                         writer.Write line }
 
             let arguments = [ "site"; "promote"; "--force"; "--yes"; "--endpoints"; balancer.Address ]

@@ -37,7 +37,7 @@ let harm (target: Target) =
     let hasExited = node.HasExited
     let error = Regex.Match(node.Output, "(fail:|crit:|OutOfMemory|Out of memory|Stack overflow|Unhandled)(?s:.{0,1500})")
 
-    if hasExited then Some $"the node ended with exit code {wait (node.Exit patience)} {error.Value}"
+    if hasExited then Some $"the node ended with exit code {wait (node.WaitForExit testTimeout)} {error.Value}"
     elif target.OomKills > 0 then Some "the kernel has killed a process of the container"
     elif error.Success then Some $"the node logged {error.Value}"
     else None
@@ -133,5 +133,5 @@ type Oracle(target: Target) =
         | :? IOException
         | :? TaskCanceledException as error ->
             // If the node is ending, wait for its exit code.
-            target.Process.Settled(fun _ -> true) |> wait |> ignore
+            target.Process.WaitForStartup(fun _ -> true) |> wait |> ignore
             Unanswered, Some(Harm(defaultArg (harm target) $"the node does not answer its administrator: {error.Message}"))

@@ -127,7 +127,7 @@ type Target(fleet: Fleet) =
     /// Returns what a caller knows about a table.
     member target.Learn() =
         use channel = target.Connect "root"
-        let tables = V1.Cluster.ClusterClient(channel.Current.Invoker).Status(V1.StatusRequest(), patiently ()).Tables
+        let tables = V1.Cluster.ClusterClient(channel.Current.Invoker).Status(V1.StatusRequest(), withTestTimeout ()).Tables
 
         fun caller table ->
             { Name = caller

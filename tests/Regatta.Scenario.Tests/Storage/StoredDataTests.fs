@@ -14,7 +14,7 @@ let private archives = Path.Combine(Baseline.directory, "data")
 /// Without a limit on age, because the archives must not expire.
 let private site (stored: string) (name: string) = named name @ [ "--data-dir"; Path.Combine(stored, name); "--changelog.max-age"; "0s" ]
 
-let private questions =
+let private queries =
     [ "kv list"
       "kv get flushed"
       "kv get logged"
@@ -25,16 +25,16 @@ let private questions =
       "access list" ]
 
 /// One line for each value of the answer, so that a later version may add fields.
-let private ask (node: Node) (question: string) =
+let private runQuery (node: Node) (query: string) =
     task {
-        let! answer = node.Run $"{question} -o jsonl" |> output
+        let! answer = node.Run $"{query} -o jsonl" |> output
         let records = answer.Split '\n'
 
         return
-            [ $"{question}: {records.Length} records"
+            [ $"{query}: {records.Length} records"
               for path, value in Baseline.jsonValues ("[" + String.concat "," records + "]") do
                   if value.ValueKind <> JsonValueKind.Object && value.ValueKind <> JsonValueKind.Array then
-                      $"{question}: {path} = {value.GetRawText()}" ]
+                      $"{query}: {path} = {value.GetRawText()}" ]
     }
 
 let private write (archive: string) (fleet: Fleet) =
@@ -71,11 +71,11 @@ let private write (archive: string) (fleet: Fleet) =
         do! leader.Run "release pause staged" |> succeeds
         // The backup has flushed the tables. This write is only in the log when the nodes are killed.
         let! revision = leader.Put("logged", "last")
-        do! follower.Reaches revision
+        do! follower.WaitForRevision revision
 
-        for name, node, more in [ "us", follower, []; "eu", leader, [ "release log staged"; "limit list write-rate" ] ] do
-            for question in questions @ more do
-                let! answer = ask node question
+        for name, node, extraQueries in [ "us", follower, []; "eu", leader, [ "release log staged"; "limit list write-rate" ] ] do
+            for query in queries @ extraQueries do
+                let! answer = runQuery node query
                 File.AppendAllLines(Path.Combine(stored, name + ".txt"), answer)
 
             do! node.Stop()
@@ -89,10 +89,10 @@ let private write (archive: string) (fleet: Fleet) =
         ZipFile.CreateFromDirectory(stored, archive)
     }
 
-let private answersAsRecorded (node: Node) (file: string) =
+let private expectRecordedOutput (node: Node) (file: string) =
     task {
-        for question, recorded in File.ReadAllLines file |> Array.groupBy (fun line -> line.Split(": ")[0]) do
-            let! answer = ask node question
+        for query, recorded in File.ReadAllLines file |> Array.groupBy (fun line -> line.Split(": ")[0]) do
+            let! answer = runQuery node query
             Expect.containsAll answer recorded file
     }
 
@@ -106,16 +106,16 @@ let private read (archive: string) (fleet: Fleet) =
         leader.ClockSkew <- System.DateTimeOffset.Parse(recorded.Split('"')[1]).AddMinutes 1. - now ()
         // The follower site starts alone, so its answers come from its own disk.
         let! follower = fleet.Follower(leader, site stored "us")
-        do! answersAsRecorded follower (Path.Combine(stored, "us.txt"))
+        do! expectRecordedOutput follower (Path.Combine(stored, "us.txt"))
         do! leader.Start()
-        do! answersAsRecorded leader (Path.Combine(stored, "eu.txt"))
+        do! expectRecordedOutput leader (Path.Combine(stored, "eu.txt"))
         let! revision = leader.Put("upgraded", "yes")
-        do! follower.Reaches revision
+        do! follower.WaitForRevision revision
 
         let! empty = fleet.Leader()
         // By name, because the default ignores a backup that is newer than this machine's clock.
-        let! listed = regatta $"backup list {stored}/backups -o json" |> output
-        let name = Baseline.jsonValues listed |> Map.ofList |> Map.find "$[0].backup"
+        let! listing = regatta $"backup list {stored}/backups -o json" |> output
+        let name = Baseline.jsonValues listing |> Map.ofList |> Map.find "$[0].backup"
         do! regatta $"backup verify {stored}/backups --backup {name}" |> succeeds
         do! empty.Run $"backup restore {stored}/backups --backup {name} --replace --yes" |> succeeds
 
@@ -127,9 +127,9 @@ let private read (archive: string) (fleet: Fleet) =
 let tests =
     testCaseTask "baseline: the data directories and backups of every version are read" (fun () ->
         task {
-            let own = Path.Combine(Directory.CreateDirectory(archives).FullName, Baseline.version + ".zip")
-            if Baseline.isAccepting && not (File.Exists own) then do! withFleet OwnProcesses (write own)
-            Expect.isTrue (File.Exists own) $"{own} is missing: run tests/baselines/accept"
+            let currentArchive = Path.Combine(Directory.CreateDirectory(archives).FullName, Baseline.version + ".zip")
+            if Baseline.isAccepting && not (File.Exists currentArchive) then do! withFleet OwnProcesses (write currentArchive)
+            Expect.isTrue (File.Exists currentArchive) $"{currentArchive} is missing: run tests/baselines/accept"
 
             for archive in Directory.GetFiles(archives, "*.zip") do
                 do! withFleet InProcess (read archive)

@@ -46,19 +46,19 @@ let private connections =
         task {
             let! node = fleet.Leader()
             let link = fleet.Link()
-            use nobody = dial 1 None
+            use refusingEndpoint = dial 1 None
             use port = dial (Uri link.Address).Port None
 
-            for refusing in [ nobody; port ] do
-                let! failure = failureOf (read refusing.Current.Invoker 0UL (patiently ())).ResponseAsync
+            for refusing in [ refusingEndpoint; port ] do
+                let! failure = failureOf (read refusing.Current.Invoker 0UL (withTestTimeout ())).ResponseAsync
                 Expect.equal (snd failure) "never sent" $"a call to {refusing.Current.Address}"
 
-            link.LeadTo(Some node.Ports.Clients)
-            let! watching = watch port.Current.Invoker (patiently ())
-            link.Break()
+            link.ForwardTo(Some node.Ports.Clients)
+            let! watching = watch port.Current.Invoker (withTestTimeout ())
+            link.ResetConnections()
             let! failure = failureOf watching
             Expect.equal failure (StatusCode.Unavailable, "broke") "an open stream"
-            do! (read port.Current.Invoker 0UL (patiently ())).ResponseAsync :> Task
+            do! (read port.Current.Invoker 0UL (withTestTimeout ())).ResponseAsync :> Task
         })
 
 let private abandoned =
@@ -86,11 +86,11 @@ let private metadata =
             for headers in [ []; [ SessionToken.MetadataName ] ] do
                 let sent = Metadata()
                 headers |> List.iter (fun name -> sent.Add(name, ""))
-                use call = read node.V1 (uint64 revision) (CallOptions(sent, deadlineIn patience))
+                use call = read node.V1 (uint64 revision) (CallOptions(sent, deadlineIn testTimeout))
                 let! _ = call.ResponseAsync
                 Expect.equal (isNull (call.GetTrailers().GetValue SessionToken.MetadataName)) headers.IsEmpty "the token is missing"
 
-            let! unknown = failureOf (read node.Etcd 0UL (patiently ())).ResponseAsync
+            let! unknown = failureOf (read node.Etcd 0UL (withTestTimeout ())).ResponseAsync
             Expect.equal unknown (StatusCode.Unimplemented, "intact") "a method of another port"
         })
 

@@ -20,17 +20,22 @@ let methods =
                   yield! (unbox<ServiceDescriptor>(property.GetValue null)).Methods ]
 
 /// Bytes as text in which they can be searched for.
-let latin (data: ByteString) = Encoding.Latin1.GetString(data.ToByteArray())
+let toLatin1 (data: ByteString) = Encoding.Latin1.GetString(data.ToByteArray())
 
 /// A message whose fields have the given values, at any depth. Of a oneof it has `choice`, or else the first field.
-let rec filled (values: FieldDescriptor -> string option) depth (choice: FieldDescriptor option) (kind: MessageDescriptor) : IMessage =
+let rec buildMessage
+    (values: FieldDescriptor -> string option)
+    depth
+    (choice: FieldDescriptor option)
+    (kind: MessageDescriptor)
+    : IMessage =
     let message = kind.Parser.ParseFrom ByteString.Empty
 
     for field in kind.Fields.InDeclarationOrder() do
         let value =
             match field.FieldType, values field with
             | _ when not (isNull field.RealContainingOneof) && field <> defaultArg choice field.RealContainingOneof.Fields[0] -> None
-            | FieldType.Message, _ when depth > 0 && not field.IsMap -> Some(box (filled values (depth - 1) None field.MessageType))
+            | FieldType.Message, _ when depth > 0 && not field.IsMap -> Some(box (buildMessage values (depth - 1) None field.MessageType))
             | FieldType.String, Some text -> Some(box text)
             | FieldType.Bytes, Some text -> Some(box (ByteString.CopyFrom(text, Encoding.Latin1)))
             | FieldType.UInt64, Some text -> Some(box (uint64 text))
@@ -40,8 +45,8 @@ let rec filled (values: FieldDescriptor -> string option) depth (choice: FieldDe
             | _ -> None
 
         match value with
-        | Some one when field.IsRepeated -> (unbox<IList>(field.Accessor.GetValue message)).Add one |> ignore
-        | Some one -> field.Accessor.SetValue(message, one)
+        | Some fieldValue when field.IsRepeated -> (unbox<IList>(field.Accessor.GetValue message)).Add fieldValue |> ignore
+        | Some fieldValue -> field.Accessor.SetValue(message, fieldValue)
         | None -> ()
 
     message
@@ -58,7 +63,7 @@ let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
     List.distinct
         [ for choice in None :: List.map Some choices do
               for variant in [ values; values.Add("for_promotion", "true") ] do
-                  filled (fun field -> variant.TryFind field.Name) 3 choice method.InputType ]
+                  buildMessage (fun field -> variant.TryFind field.Name) 3 choice method.InputType ]
 
 /// The routes of an OpenAPI document: a name, the verb, and a target in the table `default`.
 let routesOf (document: string) =
@@ -106,4 +111,4 @@ let callWithin (limit: TimeSpan) (port: CallInvoker) (headers: Metadata) (method
             return! firstReply running.ResponseStream
     }
 
-let call port headers method request = callWithin patience port headers method request
+let call port headers method request = callWithin testTimeout port headers method request

@@ -15,14 +15,14 @@ open Regatta.Server.Sites.Joining
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let fails (text: string) (running: Task<Outcome>) : Task =
+let expectFailure (text: string) (running: Task<Outcome>) : Task =
     task {
-        let! outcome = running.WaitAsync(patience, clock ())
+        let! outcome = running.WaitAsync(testTimeout, clock ())
         Expect.notEqual outcome.Code 0 $"the exit code of a command that should say: {text}"
         Expect.stringContains outcome.Errors text "the error"
     }
 
-let prints (text: string) (command: unit -> Task<Outcome>) : Task =
+let waitForOutput (text: string) (command: unit -> Task<Outcome>) : Task =
     eventually $"a command prints {text}" (fun outcome -> outcome.Output.Contains text) command
 
 let connect (port: int) (files: CertificateFiles) = dial port (Some(CertificateStore(files, TimeProvider.System, NullLogger.Instance)))
@@ -32,24 +32,24 @@ let listTables (node: Node) (files: CertificateFiles) =
     task {
         use channel = connect node.Ports.Replication files
         let client = Replication.Metadata.MetadataClient channel.Current.Invoker
-        return! fullStatusOf (client.GetAsync(Replication.MetadataRequest(), patiently ()).ResponseAsync)
+        return! fullStatusOf (client.GetAsync(Replication.MetadataRequest(), withTestTimeout ()).ResponseAsync)
     }
 
 /// The certificate that a node got for its token.
-let joinedFiles (node: Node) = (nonNull (JoinedFiles.Find node.Data)).ForSites
+let joinedFiles (node: Node) = (nonNull (JoinCredentialFiles.Find node.Data)).SiteCertificates
 
 /// Starts a node with an empty directory, which must end with this error.
-let refuses (fleet: Fleet) (text: string) (options: string) =
-    regatta $"follower --data-dir {fleet.Path(Guid.NewGuid().ToString())} {options}" |> fails text
+let expectStartFailure (fleet: Fleet) (text: string) (options: string) =
+    regatta $"follower --data-dir {fleet.Path(Guid.NewGuid().ToString())} {options}" |> expectFailure text
 
 /// A fleet with TLS and a join CA. Its leader site is called home, and the client root is its administrator.
-type Secured(fleet: Fleet) =
+type SecuredFleet(fleet: Fleet) =
     let file name = Path.Combine(fleet.Path "certs", name)
 
     member _.File name = file name
 
     /// Trusts the leader site, and has no certificate.
-    member _.Stranger = CertificateFiles(Authorities = file "ca.crt")
+    member _.AnonymousFiles = CertificateFiles(Authorities = file "ca.crt")
 
     member _.Options =
         [ for option, name in
@@ -63,7 +63,7 @@ type Secured(fleet: Fleet) =
     member _.Run(node: Node, line: string) =
         node.Run $"""{line} --cacert {file "both.crt"} --cert {file "root.crt"} --key {file "root.key"}"""
 
-    member this.Found(size: int, options: string list) =
+    member this.Bootstrap(size: int, options: string list) =
         task {
             do! regatta $"""certs create --dir {file ""} --nodes 127.0.0.1 --site home --clients root --join-ca""" |> succeeds
             File.WriteAllText(file "both.crt", File.ReadAllText(file "ca.crt") + File.ReadAllText(file "join-ca.crt"))
@@ -75,7 +75,7 @@ type Secured(fleet: Fleet) =
     /// A leader site of one node, with access rules.
     member this.Leader(options: string list) =
         task {
-            let! nodes = this.Found(1, options)
+            let! nodes = this.Bootstrap(1, options)
             do! this.Run(nodes.Head, "access grant root * admin,read,write") |> succeeds
             do! this.Run(nodes.Head, "access grant group:home * follow,forward,promote") |> succeeds
             return nodes.Head
@@ -102,9 +102,9 @@ type Secured(fleet: Fleet) =
         task {
             use key = ECDsa.Create ECCurve.NamedCurves.nistP256
             keyFile |> Option.iter (fun path -> key.ImportFromPem(File.ReadAllText(path).AsSpan()))
-            use channel = connect leader.Ports.Replication this.Stranger
+            use channel = connect leader.Ports.Replication this.AnonymousFiles
             let publicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo())
             let request = Replication.RedeemRequest(Secret = JoinTokenText.Parse(token).Secret, PublicKey = publicKey)
             let client = Replication.Invitations.InvitationsClient channel.Current.Invoker
-            return! fullStatusOf (client.RedeemAsync(request, patiently ()).ResponseAsync)
+            return! fullStatusOf (client.RedeemAsync(request, withTestTimeout ()).ResponseAsync)
         }

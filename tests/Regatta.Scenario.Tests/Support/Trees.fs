@@ -9,34 +9,34 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let upstreams (nodes: Node list) = [ "--replication.leader-address"; nodes |> List.map _.AddressForSites |> String.concat "," ]
+let upstreams (nodes: Node list) = [ "--replication.leader-address"; nodes |> List.map _.ReplicationAddress |> String.concat "," ]
 
 /// A follower site of one node that is ready.
-let below (fleet: Fleet) (name: string) (above: Node list) (options: string list) =
+let startFollowerOf (fleet: Fleet) (name: string) (upstreamNodes: Node list) (options: string list) =
     task {
         let node = fleet.Site("follower", 1, [ "--site-name"; name ] @ options).Head
-        do! node.Start(upstreams above)
+        do! node.Start(upstreams upstreamNodes)
         return node
     }
 
 /// Options with which a site reaches the target only by a link of its own.
-let by (link: Link) (target: Node) =
-    link.LeadTo(Some target.Ports.Replication)
-    [ "--replication.connect-to"; $"{Uri(target.AddressForSites).Authority}={Uri(link.Address).Authority}" ]
+let viaLink (link: Link) (target: Node) =
+    link.ForwardTo(Some target.Ports.Replication)
+    [ "--replication.connect-to"; $"{Uri(target.ReplicationAddress).Authority}={Uri(link.Address).Authority}" ]
 
 /// Options with which a site cannot reach the targets.
-let blindTo (targets: Node list) =
+let withoutRouteTo (targets: Node list) =
     [ "--replication.connect-to"
-      String.concat "," [ for node in targets -> $"{Uri(node.AddressForSites).Authority}=127.0.0.1:1" ] ]
+      String.concat "," [ for node in targets -> $"{Uri(node.ReplicationAddress).Authority}=127.0.0.1:1" ] ]
 
 let private reportOf (node: Node) =
     task {
-        let! all = V1Ext.Site.SiteClient(node.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
+        let! all = V1Ext.Site.SiteClient(node.V1).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
         return all.Sites[0]
     }
 
 /// Waits until a site reports this upstream.
-let follows (upstream: Node) (node: Node) =
+let waitForUpstream (upstream: Node) (node: Node) =
     until "the site has the expected upstream" (fun () ->
         task {
             let! reports = Task.WhenAll [| reportOf upstream; reportOf node |]
@@ -44,36 +44,36 @@ let follows (upstream: Node) (node: Node) =
         })
 
 /// Waits until the replication of a table is interrupted for this reason.
-let waitsBecause (reason: string) (node: Node) =
+let waitForInterruption (reason: string) (node: Node) =
     until $"replication says: {reason}" (fun () ->
         task {
-            let! following = V1Ext.Site.SiteClient(node.V1).FollowingAsync(V1Ext.FollowingRequest(), patiently ())
+            let! following = V1Ext.Site.SiteClient(node.V1).FollowingAsync(V1Ext.FollowingRequest(), withTestTimeout ())
             return following.Tables |> Seq.exists (fun table -> table.Following.Reason.Contains reason)
         })
 
-let says (text: string) (run: string -> Task<Outcome>) (line: string) = untilPrints text (fun () -> run line)
+let waitForOutput (text: string) (run: string -> Task<Outcome>) (line: string) = untilPrints text (fun () -> run line)
 
 /// Waits until a node has the addresses of these sites.
-let knows (node: Node) (sites: string list) =
+let waitForAddresses (node: Node) (sites: string list) =
     task {
         for site in sites do
-            do! says $"site {site} answers" node.Run "site promote --force --dry-run"
+            do! waitForOutput $"site {site} answers" node.Run "site promote --force --dry-run"
     }
 
 /// Writes at one site, and waits until the others have it.
-let spreads (source: Node) (others: Node list) =
+let writeAndReplicate (source: Node) (others: Node list) =
     task {
         let! revision = source.Put("spread", "")
 
         for node in others do
-            do! node.Reaches revision
+            do! node.WaitForRevision revision
     }
 
 /// Runs `faults` while one site writes and another one watches and reads. The watch must get each write once and in order, and no read
 /// may lack a write that is older than its staleness.
-let observing (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
+let observeDuring (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
     task {
-        use watch = Etcd.Watch.WatchClient(reader.Etcd).Watch(deadline = deadlineIn (3.0 * patience))
+        use watch = Etcd.Watch.WatchClient(reader.Etcd).Watch(deadline = deadlineIn (3.0 * testTimeout))
         do! watch.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "watched")))
         let! _ = watch.ResponseStream.MoveNext CancellationToken.None
         let elapsed = stopwatch ()
@@ -83,11 +83,11 @@ let observing (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
 
         while not running.IsCompleted do
             let! revision = writer.Put("watched", "")
-            let asked = int64 (elapsed().TotalMilliseconds)
-            written.Add((revision, asked))
+            let requestedAt = int64 (elapsed().TotalMilliseconds)
+            written.Add((revision, requestedAt))
 
             use read =
-                V1.KV.KVClient(reader.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "watched"), patiently ())
+                V1.KV.KVClient(reader.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "watched"), withTestTimeout ())
 
             let! reply = read.ResponseAsync
 
@@ -95,19 +95,19 @@ let observing (writer: Node) (reader: Node) (faults: unit -> Task<unit>) =
             | null -> ()
             | bound ->
                 stalest <- max stalest (int64 bound)
-                let due = written |> Seq.filter (fun (_, at) -> at < asked - int64 bound) |> Seq.map fst |> Seq.fold max 0L
+                let due = written |> Seq.filter (fun (_, at) -> at < requestedAt - int64 bound) |> Seq.map fst |> Seq.fold max 0L
                 Expect.isGreaterThanOrEqual (int64 reply.Header.Revision) due $"the revision of a read that is {bound} ms stale"
 
             do! sleep 50.
 
         do! running
-        let seen = ResizeArray()
+        let events = ResizeArray()
 
-        while not (seen.Contains(fst (Seq.last written))) do
+        while not (events.Contains(fst (Seq.last written))) do
             let! isOpen = watch.ResponseStream.MoveNext CancellationToken.None
             Expect.isTrue (isOpen && not watch.ResponseStream.Current.Canceled) "the watch goes on"
-            seen.AddRange(watch.ResponseStream.Current.Events |> Seq.map _.Kv.ModRevision)
+            events.AddRange(watch.ResponseStream.Current.Events |> Seq.map _.Kv.ModRevision)
 
-        Expect.sequenceEqual seen (Seq.map fst written) "the revisions of the events"
+        Expect.sequenceEqual events (Seq.map fst written) "the revisions of the events"
         Expect.isGreaterThan stalest 0L "reads have reported their staleness"
     }

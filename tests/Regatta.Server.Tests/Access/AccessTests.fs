@@ -15,17 +15,17 @@ open Regatta.Server.Catalogue
 type private Right = AccessRights
 
 let private array (items: 'a list) = ImmutableArray.CreateRange items
-let private ruleAt (prefix: string) who tables rights = AccessRule(who, tables, ByteString.CopyFromUtf8 prefix, rights)
+let private ruleAt (prefix: string) identity tables rights = AccessRule(identity, tables, ByteString.CopyFromUtf8 prefix, rights)
 let private rule = ruleAt ""
-let private needs right table = RequiredAccess(right, table, RequiredAccess.AllKeys)
+let private required right table = RequiredAccess(right, table, RequiredAccess.AllKeys)
 let private bob, node = Caller("bob", array [ "dev"; "ops" ]), Caller("node-1", array [ "eu-west" ])
 
 let private policy (rules: AccessRule list) (placements: (string * string list) list) =
     let bySites = dict [ for sites, tables in placements -> sites, Placement(sites, array tables) ]
-    AccessPolicy(1L, array rules, AccessPolicy.Open.Tokens, Placements = ImmutableDictionary.CreateRange bySites)
+    AccessPolicy(1L, array rules, AccessPolicy.Unrestricted.Tokens, PlacementsBySitePattern = ImmutableDictionary.CreateRange bySites)
 
 /// The kind and message of the error contain the text; "allowed" stands for no error.
-let private says (text: string) (error: ServerError | null) =
+let private expectError (text: string) (error: ServerError | null) =
     match error with
     | null -> Expect.equal "allowed" text "the answer"
     | error -> Expect.stringContains $"{error.Kind}: {error.Message}" text "the answer"
@@ -33,30 +33,30 @@ let private says (text: string) (error: ServerError | null) =
 let private decisions =
     testCase "a call is allowed only if one rule has its caller, table and right" (fun () ->
         for given, access, expected in
-            [ rule "bob" "t" Right.Read, needs Right.Read "t", "allowed"
-              rule "*" "t" Right.Read, needs Right.Read "t@canary", "allowed"
-              rule "group:ops" "t*" Right.Admin, needs Right.Write "two", "allowed"
-              rule "bob" "t@draft" Right.Write, needs Right.Write "t@draft", "allowed"
-              ruleAt "a" "bob" "t" Right.Write, RequiredAccess.Any(Right.Write, "t"), "allowed"
-              rule "bob" "t@draft" Right.Write, needs Right.Write "t", "RightMissing: 'bob' may not write these keys of table 't';"
-              rule "ops" "t" Right.Admin, needs Right.Admin "t", "may not administer table 't';"
-              rule "group:bob" "t" Right.Admin, needs Right.Release "t", "may not release changes to table 't';"
-              rule "bob" "t" Right.Admin, needs Right.Reject "two", "may not reject releases of table 'two';"
+            [ rule "bob" "t" Right.Read, required Right.Read "t", "allowed"
+              rule "*" "t" Right.Read, required Right.Read "t@canary", "allowed"
+              rule "group:ops" "t*" Right.Admin, required Right.Write "two", "allowed"
+              rule "bob" "t@draft" Right.Write, required Right.Write "t@draft", "allowed"
+              ruleAt "a" "bob" "t" Right.Write, RequiredAccess.OnAnyKey(Right.Write, "t"), "allowed"
+              rule "bob" "t@draft" Right.Write, required Right.Write "t", "RightMissing: 'bob' may not write these keys of table 't';"
+              rule "ops" "t" Right.Admin, required Right.Admin "t", "may not administer table 't';"
+              rule "group:bob" "t" Right.Admin, required Right.Release "t", "may not release changes to table 't';"
+              rule "bob" "t" Right.Admin, required Right.Reject "two", "may not reject releases of table 'two';"
               rule "bob" "t*" Right.Admin, RequiredAccess.SiteAdmin, "may not administer all tables;"
-              rule "bob" "t" Right.Read, RequiredAccess(Right.Write, "t", RequiredAccess.AllKeys, Lease = 26L), "all keys of lease 1a in"
-              rule "bob" "t" Right.Read, needs Right.Read (String('x', 999)), "xx...';"
+              rule "bob" "t" Right.Read, RequiredAccess(Right.Write, "t", RequiredAccess.AllKeys, LeaseId = 26L), "all keys of lease 1a in"
+              rule "bob" "t" Right.Read, required Right.Read (String('x', 999)), "xx...';"
               rule "bob" "*" Right.Admin, RequiredAccess.Replicate "t", "PermissionDenied: the node 'bob' lacks the right 'follow'" ] do
-            says expected ((policy [ rule "root" "*" Right.Admin; given ] []).Objection(bob, access)))
+            expectError expected ((policy [ rule "root" "*" Right.Admin; given ] []).CheckAccess(bob, access)))
 
 let private strangers =
     testCase "an unknown caller is allowed only while the site is known to have no rules" (fun () ->
-        let closed, read = policy [ rule "bob" "*" Right.Admin ] [], needs Right.Read "t"
-        says "allowed" (AccessPolicy.Open.Objection(Caller.Unknown, read))
-        says "Unavailable: this node cannot serve requests yet" (AccessPolicy.Pending.Objection(Caller.Unknown, read))
-        says "IdentityMissing: authentication is required" (closed.Objection(Caller.Unknown, read))
-        says "IdentityRefused: expired" (closed.Objection(Caller.Refused "expired", read))
-        says "PermissionDenied: expired" (closed.Objection(Caller.Refused "expired", RequiredAccess.Replicate "t"))
-        let policies = [ AccessPolicy.Open; AccessPolicy.Pending; closed; policy [] [ "eu", [] ] ]
+        let closed, read = policy [ rule "bob" "*" Right.Admin ] [], required Right.Read "t"
+        expectError "allowed" (AccessPolicy.Unrestricted.CheckAccess(Caller.Anonymous, read))
+        expectError "Unavailable: this node cannot serve requests yet" (AccessPolicy.AwaitingRules.CheckAccess(Caller.Anonymous, read))
+        expectError "IdentityMissing: authentication is required" (closed.CheckAccess(Caller.Anonymous, read))
+        expectError "IdentityRefused: expired" (closed.CheckAccess(Caller.Refused "expired", read))
+        expectError "PermissionDenied: expired" (closed.CheckAccess(Caller.Refused "expired", RequiredAccess.Replicate "t"))
+        let policies = [ AccessPolicy.Unrestricted; AccessPolicy.AwaitingRules; closed; policy [] [ "eu", [] ] ]
         Expect.equal (policies |> List.map _.AllowsAll) [ true; false; false; false ] "checks may be skipped")
 
 let private lockOut =
@@ -65,8 +65,8 @@ let private lockOut =
             [ bob, rule "group:ops" "*" Right.Admin, "allowed"
               bob, rule "bob" "t" Right.Admin, "grant 'bob' admin on '*' first, and let another"
               bob, rule "bob" "*" Right.Write, "FailedPrecondition"
-              Caller.Unknown, rule "bob" "*" Right.Admin, "`regatta access token create YOU`" ] do
-            says expected (AccessPolicy.LockOut(array [ rule "root" "*" Right.Admin; given ], caller)))
+              Caller.Anonymous, rule "bob" "*" Right.Admin, "`regatta access token create YOU`" ] do
+            expectError expected (AccessPolicy.CheckAdminLockout(array [ rule "root" "*" Right.Admin; given ], caller)))
 
 let private advice =
     testCase "a refused site is told a grant that keeps its rights, and none for promote" (fun () ->
@@ -76,7 +76,7 @@ let private advice =
               rule "node-1" "*" Right.Read, [], Right.Follow, "grant node-1 '*' read,follow`"
               rule "node-1" "*" Right.Follow, [ "*", [ "t" ] ], Right.Forward, "any client except administrators to its tables"
               rule "node-1" "*" Right.Follow, [], Right.Promote, "'promote', which is only for sites that are trusted" ] do
-            says expected ((policy [ given ] placements).Objection(node, RequiredAccess.OfSite right)))
+            expectError expected ((policy [ given ] placements).CheckAccess(node, RequiredAccess.ForSite right)))
 
 let private placements =
     testCase "the most specific placement limits a site, unless the site may lead or was forgotten" (fun () ->
@@ -89,19 +89,19 @@ let private placements =
               Right.Promote, [ "eu-west", [ "a" ] ], "ab"
               Right.Promote, [ "eu-west", [ "*" ]; "node-1", [] ], "" ] do
             let policy = policy [ rule "other" "*" Right.Promote; rule "node-1" "*" right ] placements
-            Expect.equal ("ab" |> String.filter (fun table -> policy.MayHave(node, string table))) expected $"%A{placements}"
-            Expect.equal (policy.IsForgotten "node-1") (expected = "") "forgotten")
+            Expect.equal ("ab" |> String.filter (fun table -> policy.CanReplicate(node, string table))) expected $"%A{placements}"
+            Expect.equal (policy.IsSiteForgotten "node-1") (expected = "") "forgotten")
 
 let private limits =
     testCase "a limited site may connect and use its tables, but not lead" (fun () ->
         for tables, access, expected in
-            [ [ "a" ], RequiredAccess.OfSite Right.Follow, "allowed"
-              [ "a" ], RequiredAccess.OfSite Right.Forward, "allowed"
+            [ [ "a" ], RequiredAccess.ForSite Right.Follow, "allowed"
+              [ "a" ], RequiredAccess.ForSite Right.Forward, "allowed"
               [ "a" ], RequiredAccess.Replicate "a", "allowed"
               [ "a" ], RequiredAccess.Replicate "b", "is not allowed to replicate table 'b'"
-              [ "a" ], RequiredAccess.OfSite Right.Promote, "is not allowed to be promoted"
-              [], RequiredAccess.OfSite Right.Follow, "is not allowed to connect" ] do
-            says expected (AccessPolicy.Objection(Placement("eu", array tables), access)))
+              [ "a" ], RequiredAccess.ForSite Right.Promote, "is not allowed to be promoted"
+              [], RequiredAccess.ForSite Right.Follow, "is not allowed to connect" ] do
+            expectError expected (AccessPolicy.CheckPlacement(Placement("eu", array tables), access)))
 
 let private commands =
     testCase "a command needs the right to read whatever its answer reveals" (fun () ->
@@ -123,7 +123,7 @@ let private commands =
               CompactCommand 1L, "admin" ]
 
         for command, expected in cases do
-            let rights = [ for access in RequiredAccess.Of("t", command) -> AccessRule.Text access.Right ]
+            let rights = [ for access in RequiredAccess.For("t", command) -> AccessRule.FormatRights access.Right ]
             Expect.equal (String.concat " " rights) expected (command.GetType().Name))
 
 let private validity =
@@ -145,7 +145,7 @@ let private validity =
               ruleAt "a/" "bob" "*" Right.Follow, "apply to all tables"
               ruleAt "a/" "bob" "t" Right.Release, "release applies to whole tables"
               ruleAt "a/" "bob" "t" Right.Admin, "admin applies to whole tables" ] do
-            Expect.stringContains (given.Problem() |> defaultIfNull $"valid: {given}.") expected "the problem")
+            Expect.stringContains (given.Validate() |> defaultIfNull $"valid: {given}.") expected "the problem")
 
 let private prefixes =
     test "a rule with a prefix covers the ranges whose keys all begin with it" {
@@ -160,9 +160,9 @@ let private prefixes =
             [ for key in keys do
                   for letter in letters -> Array.append key [| letter |] ]
 
-        let one = longer [ [||] ]
-        let keys = one @ longer one
-        let probes = keys @ longer (longer one)
+        let single = longer [ [||] ]
+        let keys = single @ longer single
+        let probes = keys @ longer (longer single)
 
         for prefix in keys do
             for key in keys do
@@ -188,7 +188,7 @@ let private reservedNames =
             use key = ECDsa.Create ECCurve.NamedCurves.nistP256
             let request = X509Certificates.CertificateRequest(subject, key, HashAlgorithmName.SHA256)
             use certificate = request.CreateSelfSigned(DateTimeOffset.UnixEpoch, DateTimeOffset.UnixEpoch.AddDays 1.)
-            Caller.Of(certificate).IsKnown
+            Caller.FromCertificate(certificate).IsAuthenticated
 
         Expect.equal (List.map isAccepted [ "CN=bob, O=ops"; "CN=oidc:bob"; "CN=bob, O=oidc:ops" ]) [ true; false; false ] "accepted"
         Expect.equal (List.map isAccepted [ "CN=oidc.example.com"; "CN=oidc.ci:bob" ]) [ true; false ] "with a named issuer's prefix"

@@ -11,17 +11,17 @@ open Regatta.Testing
 
 let private bytes (text: string) = Google.Protobuf.ByteString.CopyFromUtf8 text
 
-let private read (hot: HotKeys) table key =
-    hot.Count(bytes table, Query.Paged(RangeQuery(KeyRange.Single (bytes key).Memory, 0L, false, false), 0L))
+let private read (hot: HotKeyTracker) table key =
+    hot.Record(bytes table, Query.Paged(RangeQuery(KeyRange.Single (bytes key).Memory, 0L, false, false), 0L))
 
-let private write (hot: HotKeys) table key = hot.Count(bytes table, PutCommand((bytes key).Memory, ReadOnlyMemory.Empty, false))
+let private write (hot: HotKeyTracker) table key = hot.Record(bytes table, PutCommand((bytes key).Memory, ReadOnlyMemory.Empty, false))
 
 let tests =
     testList
         "hot keys"
         [ testCase "of many keys the busy ones are found, with their rates, and are forgotten when they are quiet" (fun () ->
               let time = FakeTimeProvider()
-              let hot = HotKeys time
+              let hot = HotKeyTracker time
               let draw = Random Seed.current
 
               // Ten seconds with 10,000 calls each: a fifth reads one key, a tenth writes another.
@@ -35,7 +35,7 @@ let tests =
 
                   time.Advance(TimeSpan.FromSeconds 1.0)
 
-              let latest = hot.Latest()
+              let latest = hot.GetReport()
               let first, second = latest.Keys[0], latest.Keys[1]
               Expect.equal (first.Table, first.Key.ToStringUtf8()) ("t", "busy") "the busiest"
               Expect.equal (second.Table, second.Key.ToStringUtf8()) ("other", "written") "the next"
@@ -46,33 +46,33 @@ let tests =
               near 9_000.0 latest.Tables[0].ReadsPerSecond "of the whole table"
               Expect.isLessThanOrEqual latest.Keys.Count 100 "those that are told"
               time.Advance(TimeSpan.FromSeconds 11.0)
-              Expect.isEmpty (hot.Latest().Keys) "nobody has called for long")
+              Expect.isEmpty (hot.GetReport().Keys) "nobody has called for long")
 
           testCase "requests that no table can have are not kept in memory" (fun () ->
-              let hot = HotKeys(FakeTimeProvider())
+              let hot = HotKeyTracker(FakeTimeProvider())
 
               for _ in 1..1_000 do
                   read hot "t" (String('k', 2_000))
                   read hot (String('t', 2_000)) "k"
 
-              let latest = hot.Latest()
+              let latest = hot.GetReport()
               Expect.equal (latest.Keys.Count, latest.Tables.Count) (0, 0) "nothing")
 
           testCase "a table is still counted after calls for very many other names" (fun () ->
-              let hot = HotKeys(FakeTimeProvider())
+              let hot = HotKeyTracker(FakeTimeProvider())
 
               let calls () =
                   for _ in 1..6_400 do
                       read hot "t" "k"
 
               calls ()
-              let before = hot.Latest().Tables[0].ReadsPerSecond
+              let before = hot.GetReport().Tables[0].ReadsPerSecond
 
               for number in 1..1_000_000 do
                   read hot $"other-{number}" "k"
 
               calls ()
-              Expect.equal (hot.Latest().Tables[0].ReadsPerSecond) (2.0 * before) "reads a second")
+              Expect.equal (hot.GetReport().Tables[0].ReadsPerSecond) (2.0 * before) "reads a second")
 
           testCase "several nodes are added up" (fun () ->
               let of' (rates: (string * float) list) =
@@ -83,6 +83,6 @@ let tests =
 
                   part
 
-              let sum = HotKeys.Sum [| of' [ "a", 5.0; "b", 4.0 ]; of' [ "b", 3.0 ] |]
+              let sum = HotKeyTracker.Merge [| of' [ "a", 5.0; "b", 4.0 ]; of' [ "b", 3.0 ] |]
               let found = [ for key in sum.Keys -> key.Key.ToStringUtf8(), key.ReadsPerSecond ]
               Expect.equal found [ "b", 7.0; "a", 5.0 ] "by their sum") ]

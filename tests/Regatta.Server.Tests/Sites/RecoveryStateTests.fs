@@ -8,7 +8,9 @@ open Regatta.Core
 open Regatta.Server.Sites
 
 let private me, other = Guid(String('2', 32)), Guid(String('3', 32))
-let private first, forced, appointed, foreign = SiteEpoch(), SiteEpoch(5L, me, me), SiteEpoch(5L, me, other), SiteEpoch(7L, other, other)
+
+let private first, forced, appointed, foreign =
+    SiteEpoch(), SiteEpoch(5L, me, me), SiteEpoch(5L, me, other), SiteEpoch(7L, other, other)
 
 let private apply (siteEvent: SiteEvent) (site: SiteState) = site.Step(siteEvent).ToTuple() |> fst
 let private siteIn epoch = SiteState(me, true, Nullable()) |> apply (SiteEvent.Restart epoch)
@@ -72,7 +74,8 @@ let private phases =
       RecoveryCause.GoTakeover, false, "Validate DrainGoRegatta CommitEpoch Announce"
       RecoveryCause.OldData, true, "CommitFloors" ]
     |> List.map (fun (cause, needsVotes, expected) ->
-        testCase $"{cause} runs {expected}" (fun () -> Expect.equal (request cause |> run needsVotes |> String.concat " ") expected "phases"))
+        testCase $"{cause} runs {expected}" (fun () ->
+            Expect.equal (request cause |> run needsVotes |> String.concat " ") expected "phases"))
 
 let private retry =
     testCase "a failed automatic recovery holds writes, keeps its error, and begins again" (fun () ->
@@ -127,8 +130,8 @@ let private siteBlocks =
             Expect.equal (nameOf (state.SiteBlock(site, hasLease, hasMissedWitnesses))) expected "the block")
 
 let private tables =
-    let withBreak revision = TableProgress(first, true, 0L, false, PredatesRecovery = true, BreakFloor = 9L, LastBreak = revision)
-    let created predates = TableProgress(first, true, 5L, false, PredatesRecovery = predates)
+    let withBreak revision = TableEpochState(first, true, 0L, false, PredatesRecovery = true, BreakFloor = 9L, LastBreak = revision)
+    let created predates = TableEpochState(first, true, 5L, false, PredatesRecovery = predates)
 
     [ "at its floor", leader, withBreak 9L, TableMarker.None, "none"
       "below its floor", leader, withBreak 8L, TableMarker.Break, "AwaitingBreak"

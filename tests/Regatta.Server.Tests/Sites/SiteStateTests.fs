@@ -8,20 +8,20 @@ open Regatta.Core
 open Regatta.Server.Sites
 
 let private site (digit: char) = Guid(String(digit, 32))
-let private low, me, high = site '1', site '2', site '3'
+let private low, self, high = site '1', site '2', site '3'
 let private first = SiteEpoch()
-let private epoch (number: int) leader by = SiteEpoch(int64 number, leader, by)
-let private here, there = Uri "http://here", Uri "http://there"
+let private epoch (number: int) leader promotedBy = SiteEpoch(int64 number, leader, promotedBy)
+let private firstUri, secondUri = Uri "http://here", Uri "http://there"
 
 /// What happens to a state.
 type private Input = SiteState -> SiteEvent
 
-let private just (happened: SiteEvent) : Input = fun _ -> happened
+let private just (siteEvent: SiteEvent) : Input = fun _ -> siteEvent
 let private apply applied : Input = fun state -> state.EventOf applied
-let private hearAt (addresses: Uri list) heard = just (SiteEvent.EpochAnnounced(heard, ImmutableArray.CreateRange addresses))
-let private hear heard = hearAt [] heard
-let private restart: Input = fun state -> SiteEvent.Restart state.Own
-let private follow followed = just (SiteEvent.Follow(followed, true, true))
+let private announceAt (addresses: Uri list) announced = just (SiteEvent.EpochAnnounced(announced, ImmutableArray.CreateRange addresses))
+let private announce announced = announceAt [] announced
+let private restart: Input = fun state -> SiteEvent.Restart state.AppliedEpoch
+let private follow followed = just (SiteEvent.EpochFollowed(followed, true, true))
 
 /// The last state, and the effects of the last input.
 let private run (initial: SiteState) (inputs: Input list) =
@@ -29,60 +29,67 @@ let private run (initial: SiteState) (inputs: Input list) =
     List.fold step (initial, SiteEffects.None) (restart :: inputs)
 
 let private after initial inputs = fst (run initial inputs)
-let private founder = SiteState(me, true, Nullable())
-let private follower = SiteState(me, false, Nullable())
-let private recovered = SiteState(me, false, Nullable first)
-let private appointed, handedOver, forced, foreign = epoch 1 me low, epoch 1 high me, epoch 1 me me, epoch 1 high low
+let private founder = SiteState(self, true, Nullable())
+let private follower = SiteState(self, false, Nullable())
+let private recovered = SiteState(self, false, Nullable first)
+
+let private appointed, handedOver, forced, foreign =
+    epoch 1 self low, epoch 1 high self, epoch 1 self self, epoch 1 high low
+
 let private later = epoch 2 low low
-let private changed = SiteEffects.Log ||| SiteEffects.Wake
+let private changed = SiteEffects.Log ||| SiteEffects.NotifyChanged
 
 let private roles =
     [ "the founder starts", founder, [], SiteRole.Leader, first
       "another site starts", follower, [], SiteRole.Follower, first
       "a recovered site starts", recovered, [], SiteRole.Recovered, first
       "a recovered site promotes itself", recovered, [ apply forced ], SiteRole.Leader, forced
-      "a recovered site hears of a successor", recovered, [ hear later ], SiteRole.Follower, later
+      "a recovered site hears of a successor", recovered, [ announce later ], SiteRole.Follower, later
       "the leader site appoints another", founder, [ apply handedOver ], SiteRole.HandedOver, handedOver
-      "its successor is replaced", founder, [ apply handedOver; hear later ], SiteRole.Follower, later
-      "the leader site hears of a successor", founder, [ hear later ], SiteRole.Follower, later
+      "its successor is replaced", founder, [ apply handedOver; announce later ], SiteRole.Follower, later
+      "the leader site hears of a successor", founder, [ announce later ], SiteRole.Follower, later
       "the founder pulls another site's epoch", founder, [ apply foreign ], SiteRole.Follower, foreign
-      "it restarts, until it hears the stored announcement", founder, [ hear later; restart ], SiteRole.Leader, first
+      "it restarts, until it hears the stored announcement", founder, [ announce later; restart ], SiteRole.Leader, first
       "a restart keeps the catalogue's epoch", founder, [ apply foreign; restart ], SiteRole.Follower, foreign
-      "a site only hears that it is appointed", follower, [ hear appointed ], SiteRole.Follower, appointed
-      "a site pulls its appointment", follower, [ hear appointed; apply appointed ], SiteRole.Leader, appointed
-      "a site pulls an outdated appointment", follower, [ hear later; apply appointed ], SiteRole.Follower, later
-      "a site loses a tie of epochs", follower, [ apply forced; hear foreign ], SiteRole.Follower, foreign
+      "a site only hears that it is appointed", follower, [ announce appointed ], SiteRole.Follower, appointed
+      "a site pulls its appointment", follower, [ announce appointed; apply appointed ], SiteRole.Leader, appointed
+      "a site pulls an outdated appointment", follower, [ announce later; apply appointed ], SiteRole.Follower, later
+      "a site loses a tie of epochs", follower, [ apply forced; announce foreign ], SiteRole.Follower, foreign
       "a snapshot takes the catalogue back", follower, [ apply appointed; apply first ], SiteRole.Follower, first ]
     |> List.map (fun (name, initial, inputs, role, latest) ->
         testCase $"the role is {role} when {name}" (fun () ->
             let state, effects = run initial inputs
-            Expect.equal (state.Role, state.Leads, state.Latest, effects) (role, (role = SiteRole.Leader), latest, changed) "the result"))
+
+            Expect.equal
+                (state.Role, state.IsLeaderSite, state.LatestEpoch, effects)
+                (role, (role = SiteRole.Leader), latest, changed)
+                "the result"))
 
 let private announcements =
-    let known = [ hearAt [ here ] foreign ]
+    let announced = [ announceAt [ firstUri ] foreign ]
 
-    [ "of epoch 0 is ignored", [ hearAt [ here ] first ], SiteEffects.None, []
-      "of the highest epoch counts", [ hearAt [ here ] (epoch 2_147_483_646 low low) ], changed, [ here ]
-      "above the highest epoch is ignored", [ hearAt [ here ] (epoch 2_147_483_647 low low) ], SiteEffects.None, []
-      "of an older epoch is ignored", known @ [ hearAt [ there ] forced ], SiteEffects.None, [ here ]
-      "that is repeated is ignored", known @ known, SiteEffects.None, [ here ]
-      "without addresses keeps the known ones", known @ [ hear foreign ], SiteEffects.None, [ here ]
-      "of new addresses is not logged", known @ [ hearAt [ there ] foreign ], SiteEffects.Wake, [ there ]
-      "gives no addresses for a later epoch", known @ [ apply later ], changed, [] ]
+    [ "of epoch 0 is ignored", [ announceAt [ firstUri ] first ], SiteEffects.None, []
+      "of the highest epoch counts", [ announceAt [ firstUri ] (epoch 2_147_483_646 low low) ], changed, [ firstUri ]
+      "above the highest epoch is ignored", [ announceAt [ firstUri ] (epoch 2_147_483_647 low low) ], SiteEffects.None, []
+      "of an older epoch is ignored", announced @ [ announceAt [ secondUri ] forced ], SiteEffects.None, [ firstUri ]
+      "that is repeated is ignored", announced @ announced, SiteEffects.None, [ firstUri ]
+      "without addresses keeps the known ones", announced @ [ announce foreign ], SiteEffects.None, [ firstUri ]
+      "of new addresses is not logged", announced @ [ announceAt [ secondUri ] foreign ], SiteEffects.NotifyChanged, [ secondUri ]
+      "gives no addresses for a later epoch", announced @ [ apply later ], changed, [] ]
     |> List.map (fun (name, inputs, expected, addresses) ->
         testCase $"an announcement {name}" (fun () ->
             let state, effects = run follower inputs
-            Expect.equal (effects, List.ofSeq state.ToldAddresses) (expected, addresses) "effects and addresses"))
+            Expect.equal (effects, List.ofSeq state.AnnouncedAddresses) (expected, addresses) "effects and addresses"))
 
 let private tables =
-    let complete reached = TableProgress(reached, true, 0L, false)
-    let incomplete reached = TableProgress(reached, false, 0L, false)
-    let created = TableProgress(first, false, 1L, false)
+    let complete reached = TableEpochState(reached, true, 0L, false)
+    let incomplete reached = TableEpochState(reached, false, 0L, false)
+    let created = TableEpochState(first, false, 1L, false)
     let accepts, begins, waits = (true, false), (false, true), (false, false)
 
     [ "the founder accepts writes", founder, [], complete first, accepts
       "the founder begins a recreated table", founder, [], incomplete first, begins
-      "a replaced founder accepts no writes", founder, [ hear later ], complete first, waits
+      "a replaced founder accepts no writes", founder, [ announce later ], complete first, waits
       "a follower site begins no table", follower, [], incomplete first, waits
       "a successor waits for the last writes", follower, [ apply appointed ], complete first, waits
       "a successor waits for all of a table", follower, [ apply appointed ], incomplete appointed, waits
@@ -93,7 +100,7 @@ let private tables =
       "a site that has handed over leaves an erased table alone",
       founder,
       [ apply handedOver ],
-      TableProgress(first, false, 0L, true),
+      TableEpochState(first, false, 0L, true),
       waits
       "a site that hands over leaves new tables alone", founder, [ apply handedOver ], created, waits
       "a forced epoch begins in a complete table", follower, [ apply forced ], complete first, begins
@@ -103,22 +110,28 @@ let private tables =
     |> List.map (fun (name, initial, inputs, table, expected) ->
         testCase name (fun () ->
             let state = after initial inputs
-            Expect.equal (state.Leads && state.HasBegun table, state.MustBegin table) expected "accepts, must begin"))
+            Expect.equal (state.IsLeaderSite && state.HasEnteredEpoch table, state.MustEnterEpoch table) expected "accepts, must begin"))
 
 let private upstreams =
     let relay = NamedSite(high, "relay")
-    let choose = just (SiteEvent.Choose relay)
-    let direct, relayed = Upstream(IsChosen = true, Epoch = foreign), Upstream(IsChosen = true, Epoch = foreign, Relay = relay)
+    let choose = just (SiteEvent.UpstreamChosen relay)
+
+    let direct, relayed =
+        UpstreamState(IsChosen = true, Epoch = foreign), UpstreamState(IsChosen = true, Epoch = foreign, Relay = relay)
+
     let none = SiteEffects.None
 
-    [ "is chosen", [ follow foreign; choose ], relayed, SiteEffects.Reconnect ||| SiteEffects.CheckReach
-      "is abandoned", [ choose; just (SiteEvent.Abandon()) ], Upstream(), SiteEffects.Reconnect
-      "stays in another site's epoch", [ choose; follow later ], Upstream(IsChosen = true, Epoch = later, Relay = relay), none
+    [ "is chosen", [ follow foreign; choose ], relayed, SiteEffects.Reconnect ||| SiteEffects.CheckReachability
+      "is abandoned", [ choose; just (SiteEvent.UpstreamDropped()) ], UpstreamState(), SiteEffects.Reconnect
+      "stays in another site's epoch", [ choose; follow later ], UpstreamState(IsChosen = true, Epoch = later, Relay = relay), none
       "that leads is no relay", [ choose; follow foreign ], direct, none
-      "that leads at an unknown address is a relay", [ choose; just (SiteEvent.Follow(foreign, false, true)) ], relayed, none
-      "is no relay if none may be used", [ choose; just (SiteEvent.Follow(foreign, false, false)) ], direct, none
-      "carries calls to an unreachable leader site", [ just (SiteEvent.Reach false) ], Upstream(Detours = true), none
-      "that closes a cycle is noted", [ just (SiteEvent.FindCycle "a, b") ], Upstream(Cycle = "a, b"), none ]
+      "that leads at an unknown address is a relay", [ choose; just (SiteEvent.EpochFollowed(foreign, false, true)) ], relayed, none
+      "is no relay if none may be used", [ choose; just (SiteEvent.EpochFollowed(foreign, false, false)) ], direct, none
+      "carries calls to an unreachable leader site",
+      [ just (SiteEvent.ReachabilityChanged false) ],
+      UpstreamState(ForwardsViaRelay = true),
+      none
+      "that closes a cycle is noted", [ just (SiteEvent.CycleChecked "a, b") ], UpstreamState(CycleWarning = "a, b"), none ]
     |> List.map (fun (name, inputs, upstream, expected) ->
         testCase $"an upstream {name}" (fun () ->
             let state, effects = run follower inputs
@@ -126,24 +139,24 @@ let private upstreams =
 
 let private handover =
     testCase "an upstream has handed over only if it was the leader site and began the next epoch" (fun () ->
-        let has inputs = (after follower (hear later :: follow later :: inputs)).HasUpstreamHandedOver
-        let direct, next = just (SiteEvent.Choose null), hear (epoch 3 high low)
+        let has inputs = (after follower (announce later :: follow later :: inputs)).HasUpstreamHandedOver
+        let direct, next = just (SiteEvent.UpstreamChosen null), announce (epoch 3 high low)
         Expect.isTrue (has [ direct; next ]) "planned"
         Expect.isFalse (has [ direct ]) "the same epoch"
         Expect.isFalse (has [ next ]) "none chosen"
-        Expect.isFalse (has [ just (SiteEvent.Choose(NamedSite(high, "relay"))); next ]) "a relay"
-        Expect.isFalse (has [ direct; hear (epoch 3 high high) ]) "forced")
+        Expect.isFalse (has [ just (SiteEvent.UpstreamChosen(NamedSite(high, "relay"))); next ]) "a relay"
+        Expect.isFalse (has [ direct; announce (epoch 3 high high) ]) "forced")
 
 let private actions =
     testCase "an applied epoch has the model's name, and decides whose changes the site needs" (fun () ->
-        let read applied = follower.EventOf(applied).GetType().Name, Option.ofNullable (after follower [ apply applied ]).Source
+        let read applied = follower.EventOf(applied).GetType().Name, Option.ofNullable (after follower [ apply applied ]).SourceSite
         Expect.equal (read first) ("PullCatalogue", None) "the first"
         Expect.equal (read appointed) ("PullCatalogue", Some low) "appointed"
         Expect.equal (read handedOver) ("Appoint", Some high) "handed over"
-        Expect.equal (read forced) ("Promote", Some me) "forced")
+        Expect.equal (read forced) ("Promote", Some self) "forced")
 
 let private proposals =
     testCase "a handover takes the next epoch" (fun () ->
-        Expect.equal ((after follower [ apply forced ]).EpochToAppoint high) (epoch 2 high me) "the epoch")
+        Expect.equal ((after follower [ apply forced ]).NextHandoverEpoch high) (epoch 2 high self) "the epoch")
 
 let tests = testList "Site state" (roles @ announcements @ tables @ upstreams @ [ handover; actions; proposals ])

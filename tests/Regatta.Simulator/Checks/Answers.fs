@@ -11,7 +11,7 @@ let private answerAt (entry: Entry) table revision =
       Revision = revision
       Began = float entry.During.Began / 1e6
       Ended = float entry.During.Ended / 1e6
-      Source = entry.By }
+      Source = entry.Actor }
 
 let private answerOf (entry: Entry) =
     match entry.Event with

@@ -21,7 +21,7 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
         | Some store when store.Epoch <> wanted.Epoch -> Some $"has {name} in epoch {store.Epoch.Number}, not {wanted.Epoch.Number}"
         | Some store when store.Revision < wanted.Revision -> Some $"has revision {store.Revision} of {name}, not {wanted.Revision}"
         | Some store ->
-            let chain = store.ReadChain wanted.Revision
+            let chain = store.ReadChainHash wanted.Revision
 
             if wanted.Revision > 0L && chain.Found && chain.Chain <> wanted.Chain then
                 Some $"has another history of {name}"
@@ -50,12 +50,12 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
     task {
         let leader = oracle.Leader
         let timeout = min 10.0 (2.0 + 4.0 * (fleet.Sites |> List.sumBy (fun site -> oracle.RoundTrip(site, leader))))
-        let options () = Calls.timed fleet.World.Clock timeout fleet.Tokens.Admin
+        let options () = Calls.withDeadline fleet.World.Clock timeout fleet.Tokens.Admin
 
         let write (site: Site) =
             task {
                 try
-                    let request = V1.PutRequest(Table = Calls.bytes Layout.kept, Key = Calls.bytes "agreed")
+                    let request = V1.PutRequest(Table = Calls.bytes Layout.permanentTable, Key = Calls.bytes "agreed")
                     let! _ = V1.KV.KVClient(fleet.EndpointOf(site.Nodes[0]).V1).PutAsync(request, options ())
                     return None
                 with :? Grpc.Core.RpcException as e ->
@@ -73,7 +73,7 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
             )
 
         let listing = V1Ext.Site.SiteClient(fleet.EndpointOf(leader.Nodes[0]).V1)
-        let! listed = Calls.attempt (fun () -> listing.SitesAsync(V1Ext.SitesRequest(), options ()).ResponseAsync)
+        let! listed = Calls.tryCall (fun () -> listing.SitesAsync(V1Ext.SitesRequest(), options ()).ResponseAsync)
 
         let unheard (site: Site) =
             let isHeard =
@@ -166,7 +166,7 @@ let repeatRecovery (fleet: Fleet) (oracle: Oracle) (nemesis: Nemesis) =
 let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) list) (caches: Cache list) =
     task {
         let history, leader = fleet.Journal.History, oracle.Leader.Nodes[0]
-        let kept = fleet.Table(leader, Layout.kept).Value
+        let kept = fleet.Table(leader, Layout.permanentTable).Value
         let! lease = fleet.Await(convergenceTimeout, fun () -> Task.FromResult(Seq.tryHead (kept.ReadLeases false)))
 
         lease |> Option.iter (fun lease -> fleet.Journal.Fail("leases", $"a lease of {lease.Ttl} s has not expired in the end"))
@@ -179,7 +179,7 @@ let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) lis
                         convergenceTimeout,
                         fun () ->
                             task {
-                                let! answer = Calls.attempt wrong
+                                let! answer = Calls.tryCall wrong
                                 return Option.flatten answer
                             }
                     )
@@ -204,6 +204,6 @@ let conclude (fleet: Fleet) (oracle: Oracle) (revocations: (string * Answer) lis
         // All nodes have the leader site's catalogue, so they need no more time.
         for owner, _ in revocations do
             for node in fleet.Endpoints do
-                let! isAccepted = Calls.attempt (fun () -> Tokens.isAccepted node (Map(fleet.Tokens.Guests)[owner]))
+                let! isAccepted = Calls.tryCall (fun () -> Tokens.isAccepted node (Map(fleet.Tokens.Guests)[owner]))
                 history.Add(node.Name, history.Now, TokenAtEnd(node.Site, owner, (isAccepted = Some true)))
     }

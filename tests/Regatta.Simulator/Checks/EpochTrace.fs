@@ -14,9 +14,10 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
     let numberOf (id: Guid) = (List.sort ids |> List.findIndex ((=) id)) - (List.sort ids |> List.findIndex ((=) ids.Head))
 
     /// Forced epochs jump to the clock. Without the seconds before this run, they fit into TLC's integers.
-    let skipped = RevisionClock.At(fleet.World.Clock.GetUtcNow().AddHours -1.0) / RevisionClock.PerSecond
+    let skipped = RevisionClock.At(fleet.World.Clock.GetUtcNow().AddHours -1.0) / RevisionClock.RevisionsPerSecond
 
-    let show (epoch: SiteEpoch) = $"[number |-> {epoch.Number % skipped}, site |-> {numberOf epoch.Site}, by |-> {numberOf epoch.By}]"
+    let show (epoch: SiteEpoch) =
+        $"[number |-> {epoch.Number % skipped}, site |-> {numberOf epoch.Site}, by |-> {numberOf epoch.PromotedBy}]"
 
     let histories = Dictionary<ChainHash, string list>()
     let reached = Dictionary<Site * int64, int64>()
@@ -65,13 +66,13 @@ type EpochTrace(fleet: Fleet, oracle: Oracle) =
 
     let applied (site: Site) (entry: AppliedEntry) =
         let group, now = entry.Table.GroupId, entry.Store.Applied
-        if table = 0L && entry.Table.Name = Layout.kept then table <- group
+        if table = 0L && entry.Table.Name = Layout.permanentTable then table <- group
 
         hasEnded <-
             hasEnded
             || not (List.contains site.Id ids)
             || oracle.HasIncident [ DisksRestored ]
-            || (entry.Table.Name = Layout.kept && (group <> table || entry.Store.IsErased))
+            || (entry.Table.Name = Layout.permanentTable && (group <> table || entry.Store.IsErased))
 
         if not hasEnded && (group = 1L || group = table) && now.Index > reached.GetValueOrDefault((site, group), 0L) then
             reached[(site, group)] <- now.Index

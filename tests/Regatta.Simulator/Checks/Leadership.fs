@@ -76,7 +76,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
     let checkWrite (entry: AppliedEntry) (commit: Commit) =
         let site, latest = commit.Origin, oracle.LatestEpoch
 
-        if commit.Epoch.CompareTo latest < 0 && site <> oracle.Leader && latest.By <> site.Id then
+        if commit.Epoch.CompareTo latest < 0 && site <> oracle.Leader && latest.PromotedBy <> site.Id then
             journal.Reach "write at a replaced leader site"
 
             if couldKnow site entry then
@@ -104,7 +104,7 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
         elif commit.Epoch = entry.Before.Epoch && not entry.IsSnapshot then
             checkWrite entry commit
 
-        if commit.Table = Layout.kept then
+        if commit.Table = Layout.permanentTable then
             if commit.IsBreak then
                 Option.iter (checkBreak commit) commit.Parent
             elif isForced && not (commit.Parent |> Option.exists _.IsBreak) then
@@ -144,8 +144,8 @@ type Leadership(fleet: Fleet, oracle: Oracle) =
         let isUndisturbed = latest.Site = site.Id && oracle.CouldReach(site, site, began) && fleet.FullAt site < began
 
         if isUndisturbed && outcome.Errors.Contains "is now the leader site" && isOnlyPromotion then
-            if lineage.At(site, Layout.kept) |> Option.exists (fun commit -> commit.Epoch <> latest) then
-                journal.Fail("promotion", $"at {site.Name} it succeeds before {Layout.kept} has entered the epoch")
+            if lineage.At(site, Layout.permanentTable) |> Option.exists (fun commit -> commit.Epoch <> latest) then
+                journal.Fail("promotion", $"at {site.Name} it succeeds before {Layout.permanentTable} has entered the epoch")
 
             let isUnaware = former.Nodes |> Seq.forall (fun node -> node.Epoch <> Nullable latest)
             let isListed = outcome.Errors.Contains $"site {former.Name} answers and still"

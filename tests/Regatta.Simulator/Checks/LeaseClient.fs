@@ -11,32 +11,34 @@ let private ttl = 4L
 /// Attaches a key to a lease, renews it a few times at any nodes, and watches it expire.
 let holdLease (fleet: Fleet) (lineage: Lineage) (stop: CancellationToken) () =
     task {
-        let journal, random, table = fleet.Journal, fleet.World.Scheduler.Random, Calls.bytes Layout.kept
-        let options () = Calls.timed fleet.World.Clock 4.0 fleet.Tokens.Admin
+        let journal, random, table = fleet.Journal, fleet.World.Scheduler.Random, Calls.bytes Layout.permanentTable
+        let options () = Calls.withDeadline fleet.World.Clock 4.0 fleet.Tokens.Admin
         let first, granted, lifetime = List.randomChoiceWith random fleet.Endpoints, journal.Seconds, float ttl / fleet.MaxClockRate
 
         let! lease =
             V1Ext.Leases.LeasesClient(first.V1).GrantAsync(V1Ext.GrantLeaseRequest(Table = table, TtlSeconds = ttl), options ())
 
         let put = Etcd.PutRequest(Key = Calls.bytes $"lock/{lease.Id}", Lease = lease.Id)
-        let! attached = Etcd.KV.KVClient(first.Etcd[Layout.kept]).PutAsync(put, options ())
+        let! attached = Etcd.KV.KVClient(first.Etcd[Layout.permanentTable]).PutAsync(put, options ())
         let request = V1Ext.LeaseRequest(Table = table, Id = lease.Id)
         let mutable renewals = random.Next 8
         let mutable validUntil = granted + lifetime
 
         /// A lease cannot be renewed after a history break, and is lost with its branch.
         let isBroken () =
-            let own = lineage.Find(Layout.kept, attached.Header.Revision).Value
+            let own = lineage.Find(Layout.permanentTable, attached.Header.Revision).Value
             let isLater (other: Commit) = other.At > granted || other.Epoch.CompareTo own.Epoch > 0
-            lineage.SegmentsOf Layout.kept |> Seq.exists (fun segment -> segment.First.IsBreak && isLater segment.First)
+            lineage.SegmentsOf Layout.permanentTable |> Seq.exists (fun segment -> segment.First.IsBreak && isLater segment.First)
 
         while journal.Seconds < validUntil && not stop.IsCancellationRequested do
             do! fleet.Sleep(0.5 + random.NextDouble())
             let node, began = Seq.randomChoiceWith random fleet.Nodes, journal.Seconds
-            let leases, revision = V1Ext.Leases.LeasesClient(fleet.EndpointOf(node).V1), lineage.LeaderRevision(node, Layout.kept)
+
+            let leases, revision =
+                V1Ext.Leases.LeasesClient(fleet.EndpointOf(node).V1), lineage.LeaderRevision(node, Layout.permanentTable)
 
             let judge problem =
-                journal.Judge("leases", [ TwoLeaderSites ], journal.Answer(node.Name, Layout.kept, revision, began), problem)
+                journal.Judge("leases", [ TwoLeaderSites ], journal.Answer(node.Name, Layout.permanentTable, revision, began), problem)
 
             renewals <- renewals - 1
 

@@ -108,10 +108,11 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
         let isInAll (node, _) = attempts.TrueForAll(fun attempt -> attempt.Copies.Exists(fst >> (=) node))
         required[promotion.Epoch] <- attempts |> Seq.truncate 1 |> Seq.collect _.Copies |> Seq.filter isInAll |> List.ofSeq
 
-        for site, copies in required[promotion.Epoch] |> List.filter (snd >> _.Table >> (=) Layout.kept) |> List.groupBy (fst >> _.Site) do
+        for site, copies in
+            required[promotion.Epoch] |> List.filter (snd >> _.Table >> (=) Layout.permanentTable) |> List.groupBy (fst >> _.Site) do
             if oracle.HadWitnesses attempts[0].Began && oracle.HadWitnesses promotion.At && copies.Length = site.Nodes.Count then
                 let isRecent (commit: Commit) = commit.At > attempts[0].Began && commit.Origin = site
-                lineage.At(site, Layout.kept) |> Option.iter (_.Ancestry >> Seq.takeWhile isRecent >> fetchable.UnionWith)
+                lineage.At(site, Layout.permanentTable) |> Option.iter (_.Ancestry >> Seq.takeWhile isRecent >> fetchable.UnionWith)
 
         journal.Defer(fun () -> if attempts.Exists(fun attempt -> attempt.IsDiscarding) then required.Remove promotion.Epoch |> ignore)
 
@@ -129,7 +130,7 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
 
         if commit.Epoch.IsForced && commit.Epoch <> entry.Before.Epoch && not isRestored then
             if commit.Table = Catalogue.name then recordEpoch commit entry.Proposed.TotalSeconds
-            if commit.Table = Layout.kept then fetchable.ExceptWith commit.Ancestry
+            if commit.Table = Layout.permanentTable then fetchable.ExceptWith commit.Ancestry
             journal.Defer(checkCatchUp commit entry.Before)
 
     do
@@ -148,7 +149,7 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
     member _.GrantExemptions() =
         let isForced (commit: Commit) = commit.Epoch.IsForced && commit.Epoch <> commit.ParentEpoch
 
-        for final in [ Catalogue.name; Layout.kept ] |> List.choose (fun table -> lineage.At(oracle.Leader, table)) do
+        for final in [ Catalogue.name; Layout.permanentTable ] |> List.choose (fun table -> lineage.At(oracle.Leader, table)) do
             let kept = HashSet final.Ancestry
 
             for { First = first; Last = last } in lineage.SegmentsOf final.Table do
@@ -163,10 +164,10 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
 
     /// Each acknowledged write must be in the final table, unless the operator has restored that from a backup. The sites must agree.
     member _.Check(writes: Answer list) =
-        let final = lineage.At(oracle.Leader, Layout.kept).Value
+        let final = lineage.At(oracle.Leader, Layout.permanentTable).Value
         let kept = HashSet final.Ancestry
 
-        for write in writes |> List.filter (fun write -> write.Table = Layout.kept) do
+        for write in writes |> List.filter (fun write -> write.Table = Layout.permanentTable) do
             let limitsFor commit = [ OlderDisks; if not (fetchable.Contains commit) then AsynchronousReplication ]
 
             match lineage.Find(write.Table, write.Revision) with

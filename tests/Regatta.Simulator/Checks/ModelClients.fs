@@ -13,18 +13,18 @@ open Regatta.Spec
 open Regatta.Testing.Simulation.Groups
 open Regatta.Testing.Tables
 
-/// The revisions of Layout.kept from one history break to the next, as the model sees them.
+/// The revisions of Layout.permanentTable from one history break to the next, as the model sees them.
 [<NoComparison; NoEquality>]
 type private ModelHistory = { Initial: State; Records: List<Revision * Effect list> }
 
 /// Clients that send the random requests of spec/ to any node, and have its checkers judge the answers. The model knows no history
 /// breaks, so each part between two breaks is a history of its own. No exemption applies, not even to a part that is later discarded.
 type ModelClients(fleet: Fleet, lineage: Lineage) =
-    /// Requests.draw makes such keys. The revisions of other clients count as changing nothing.
+    /// Requests.generate makes such keys. The revisions of other clients count as changing nothing.
     static let prefix = "k0"B
 
     let journal, random = fleet.Journal, fleet.World.Scheduler.Random
-    let table = Calls.bytes Layout.kept
+    let table = Calls.bytes Layout.permanentTable
     let empty = Table.create Generate.incarnation
     let calls = List<SessionCall * Answer>()
 
@@ -56,7 +56,7 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
         let stateAt (parent: Commit) =
             let history = histories[parent.State.Break.Revision]
 
-            Witness.states history.Initial (List.ofSeq history.Records)
+            Serializability.states history.Initial (List.ofSeq history.Records)
             |> Array.findBack (fun state -> state.Revision <= parent.Revision)
 
         { (commit.Parent |> Option.fold (fun _ -> stateAt) empty) with
@@ -64,13 +64,13 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
             Changelog = { Changelog.empty with Oldest = commit.Revision + 1L; Last = commit.Revision } }
 
     let committed (_, entry: AppliedEntry, commit: Commit) =
-        if commit.Table = Layout.kept && commit.IsBreak then
+        if commit.Table = Layout.permanentTable && commit.IsBreak then
             histories[commit.Revision] <- { Initial = stateAfter commit; Records = List() }
-        elif commit.Table = Layout.kept then
+        elif commit.Table = Layout.permanentTable then
             histories[commit.State.Break.Revision].Records.Add((commit.Revision, effectsAt entry.Store))
 
     let rec draw () =
-        match Requests.draw random 4 (nextNumber ()) with
+        match Requests.generate random 4 (nextNumber ()) with
         | Request.Write(Command.Delete delete) when not (KeyRange.isSingle delete.Range) -> draw ()
         | Request.Write _ when random.Next 3 > 0 -> draw ()
         | Request.Read(Query.Range _ as query) when random.Next 2 = 0 -> Request.LocalRead query
@@ -101,7 +101,7 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
     /// `session`: the client's number and token; None: each call is a client of its own.
     let call (session: (int * string) ref option) (node: Endpoint) =
         task {
-            let request, began, options = draw (), journal.History.Now, Calls.timed node.Clock 9.0 fleet.Tokens.Admin
+            let request, began, options = draw (), journal.History.Now, Calls.withDeadline node.Clock 9.0 fleet.Tokens.Admin
             let client = session |> Option.fold (fun _ own -> fst own.Value) (nextNumber ())
             let maxStaleness = if request.IsLocalRead && random.Next 3 = 0 then Some 50L else None
             session |> Option.iter (fun own -> (nonNull options.Headers).Add("regatta-session", snd own.Value))
@@ -115,7 +115,7 @@ type ModelClients(fleet: Fleet, lineage: Lineage) =
                       Outcome = outcome }
 
                 let staleness = milliseconds |> Option.map (fun bound -> int64 (1000.0 * float bound / fleet.MinClockRate))
-                let answer = journal.Answer($"a model client of {node.Name}", Layout.kept, revision, float began / 1e6)
+                let answer = journal.Answer($"a model client of {node.Name}", Layout.permanentTable, revision, float began / 1e6)
                 calls.Add(({ Call = observation; Incarnation = empty.Incarnation; Staleness = staleness }, answer))
 
             try

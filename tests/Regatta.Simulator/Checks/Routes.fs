@@ -34,7 +34,8 @@ type Routes(fleet: Fleet, oracle: Oracle) =
         | _ -> false
 
     let holdsWrites (node: Node) =
-        node.NotReadyReasons.Count > 0 || node.StalenessOf(Layout.kept).GetValueOrDefault(TimeSpan.MaxValue).TotalSeconds > 3.0
+        node.NotReadyReasons.Count > 0
+        || node.StalenessOf(Layout.permanentTable).GetValueOrDefault(TimeSpan.MaxValue).TotalSeconds > 3.0
 
     let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
 
@@ -58,7 +59,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             && List.max [ heldAt; fleet.FullAt site; divergedAt.GetValueOrDefault(site, 0.0) ] < from
             && not (oracle.IsRefused site)
         then
-            match fleet.Table(site.Nodes[0], Layout.kept) with
+            match fleet.Table(site.Nodes[0], Layout.permanentTable) with
             // The first fetch through a distant relay takes many round trips.
             | Some own when
                 own.Applied.Incarnation = due.Incarnation
@@ -71,7 +72,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             | _ -> ()
 
     let sample () =
-        positions <- (fleet.Table(oracle.Leader.Nodes[0], Layout.kept) |> Option.map _.Applied) :: List.truncate bound positions
+        positions <- (fleet.Table(oracle.Leader.Nodes[0], Layout.permanentTable) |> Option.map _.Applied) :: List.truncate bound positions
 
         if Seq.exists holdsWrites oracle.Leader.Nodes then heldAt <- journal.Seconds
 
@@ -79,7 +80,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             if not (oracle.IsNear pair) then slowAt[pair] <- journal.Seconds
 
         for site in fleet.Sites do
-            if List.exists (hasDiverged site) [ Catalogue.name; Layout.kept ] then divergedAt[site] <- journal.Seconds
+            if List.exists (hasDiverged site) [ Catalogue.name; Layout.permanentTable ] then divergedAt[site] <- journal.Seconds
             List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
             cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
             if cycleSeconds[site] > bound then journal.Fail("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")

@@ -86,7 +86,7 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
                 | _ -> false
 
             answers node
-            && fleet.Table(node, Layout.kept).IsSome
+            && fleet.Table(node, Layout.permanentTable).IsSome
             && not (node.IsCutFromLeader || List.exists losesIt (fleet.Faults.Of node))
 
         let readers = site.Nodes |> Seq.filter keepsLeader |> List.ofSeq

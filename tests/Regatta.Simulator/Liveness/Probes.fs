@@ -20,7 +20,7 @@ type Probes(fleet: Fleet, oracle: Oracle) =
     static let maxLag = 5.0
 
     let journal, random = fleet.Journal, fleet.World.Scheduler.Random
-    let table, key = Calls.bytes Layout.kept, Calls.bytes "probe"
+    let table, key = Calls.bytes Layout.permanentTable, Calls.bytes "probe"
     let stop = new CancellationTokenSource()
     let acknowledged = List<float * uint64> [ -infinity, 0UL ]
 
@@ -28,7 +28,7 @@ type Probes(fleet: Fleet, oracle: Oracle) =
         let _, due = acknowledged |> Seq.findBack (fun (time, _) -> time < began - maxLag)
         if revision < due then Some $"it has revision {revision}, not {due}" else None
 
-    let leaderRevision () = (Seq.last (oracle.Lineage.SegmentsOf Layout.kept)).Last.Revision
+    let leaderRevision () = (Seq.last (oracle.Lineage.SegmentsOf Layout.permanentTable)).Last.Revision
 
     /// Repeats a call that returns a revision.
     let repeat (pause: float) (call: unit -> Task<uint64>) =
@@ -37,7 +37,11 @@ type Probes(fleet: Fleet, oracle: Oracle) =
         task {
             while not stop.IsCancellationRequested do
                 let began, due = journal.Seconds, leaderRevision ()
-                let record problem = attempts.Add { Answer = journal.Answer("a probe", Layout.kept, due, began); Problem = problem }
+
+                let record problem =
+                    attempts.Add
+                        { Answer = journal.Answer("a probe", Layout.permanentTable, due, began)
+                          Problem = problem }
 
                 try
                     let! revision = call ()
@@ -90,7 +94,7 @@ type Probes(fleet: Fleet, oracle: Oracle) =
 
     let ofNode (node: Node) =
         let kv = V1.KV.KVClient(fleet.EndpointOf(node).V1)
-        let options () = Calls.timed fleet.World.Clock 5.0 fleet.Tokens.Admin
+        let options () = Calls.withDeadline fleet.World.Clock 5.0 fleet.Tokens.Admin
 
         {| Writes = writer 3.0 (fun request -> kv.PutAsync(request, options ()).ResponseAsync)
            Reads = reader V1.Consistency.Local (fun request -> kv.RangeAsync(request, options ()).ResponseAsync) |}
@@ -119,6 +123,6 @@ type Probes(fleet: Fleet, oracle: Oracle) =
     member _.Clients(site: Site) = sites[site]
 
     /// What a node says about its health now.
-    member _.HealthOf(node: Node) = journal.Answer(node.Name, Layout.kept, leaderRevision (), journal.Seconds)
+    member _.HealthOf(node: Node) = journal.Answer(node.Name, Layout.permanentTable, leaderRevision (), journal.Seconds)
 
     member _.Stop() = stop.CancelAsync()

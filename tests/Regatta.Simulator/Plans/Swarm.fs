@@ -45,7 +45,7 @@ type Swarm(seed: int) =
                 Distance = if chance 5 then random.Next(300, 1000) else random.Next(1, 60) } ]
 
     let damage target =
-        let table = oneOf [ Layout.kept; Layout.kept; Layout.recreated; Catalogue.name ]
+        let table = oneOf [ Layout.permanentTable; Layout.permanentTable; Layout.recreatedTable; Catalogue.name ]
         Damage(target, any (), table, oneOf [ TableDamage.Open; TableDamage.Closed ])
 
     /// A fault between two steps of the next promotion or recovery.

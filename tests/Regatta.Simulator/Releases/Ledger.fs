@@ -87,13 +87,13 @@ type Ledger(fleet: Fleet) =
 
     let read (entry: AppliedEntry) =
         use view = entry.Store.OpenView()
-        let staging, record = entry.Store.Staging, view.GetHidden(0L).ToArray()
+        let staging, record = entry.Store.Staging, view.GetHiddenRecord(0L).ToArray()
 
         { Ring = entry.Table.Name[Flags.table.Length + 1 ..]
           Position = entry.Store.Applied
           Content = contentOf entry.Store
-          Decision = if staging.IsStaged && not staging.IsRing then Some(Peer.Decision.Parser.ParseFrom record) else None
-          RingState = if staging.IsRing then Some(Peer.RingState.Parser.ParseFrom record) else None
+          Decision = if staging.IsStaged && not staging.IsRingCopy then Some(Peer.Decision.Parser.ParseFrom record) else None
+          RingState = if staging.IsRingCopy then Some(Peer.RingState.Parser.ParseFrom record) else None
           At = fleet.Journal.Seconds
           Served = Dictionary() }
 
@@ -151,7 +151,7 @@ type Ledger(fleet: Fleet) =
 
         if entry.Table.Name = Flags.draft then
             drafts[(site, revision)] <- contentOf entry.Store
-        elif entry.Table.Name = Flags.table || entry.Store.Staging.IsRing then
+        elif entry.Table.Name = Flags.table || entry.Store.Staging.IsRingCopy then
             if not (versions.ContainsKey revision) then
                 add site (if entry.IsSnapshot then None else find entry.Before.Revision) (read entry)
 
@@ -197,4 +197,4 @@ type Ledger(fleet: Fleet) =
     /// What a node has of the staged table and its rings.
     member _.At(node: Node) =
         [ for struct (name, store) in node.Tables do
-              if name = Flags.table || store.Staging.IsRing then yield! Option.toList (find store.Revision) ]
+              if name = Flags.table || store.Staging.IsRingCopy then yield! Option.toList (find store.Revision) ]

@@ -63,7 +63,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
 
         let apply (changes: Change list) =
             for _, ofRevision in changes |> List.groupBy (fun (revision, _, _) -> revision) do
-                copy.Value <- List.fold Calls.applied copy.Value ofRevision
+                copy.Value <- List.fold Calls.applyChange copy.Value ofRevision
                 checks.CheckRead(node, had, prefix, copy.Value)
                 load copy.Value
 
@@ -90,13 +90,16 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
                 )
 
             let send () =
-                V1Ext.Releases.ReleasesClient(endpoint.V1).AcknowledgeAsync(request, Calls.timed endpoint.Clock 10.0 token).ResponseAsync
+                V1Ext.Releases
+                    .ReleasesClient(endpoint.V1)
+                    .AcknowledgeAsync(request, Calls.withDeadline endpoint.Clock 10.0 token)
+                    .ResponseAsync
 
             let mutable isDue = true
 
             while isDue && run.Ended = infinity && run.Copy |> Option.exists (LanguagePrimitives.PhysicalEquality copy) do
                 if rejects then run.LastRejectedAt <- journal.Seconds
-                let! reply = Calls.attempt send
+                let! reply = Calls.tryCall send
                 if rejects then reply |> Option.iter (fun reply -> run.Rejected.Add reply.Release |> ignore)
                 isDue <- reply |> Option.forall (fun reply -> reply.Release <> 0L && not rejects)
                 do! fleet.Sleep 2.0
@@ -151,7 +154,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
             stop.Register(fun () -> exit run) |> ignore
 
             while run.Ended = infinity do
-                let! _ = Calls.attempt (fun () -> List.randomChoiceWith random nodes ||> session run token)
+                let! _ = Calls.tryCall (fun () -> List.randomChoiceWith random nodes ||> session run token)
                 do! fleet.Sleep 0.5
 
             do! fleet.Sleep(float (defaultArg service.Restart 0))
@@ -191,7 +194,7 @@ type Readers(fleet: Fleet, ledger: Ledger, checks: RingChecks) =
         running.Add(
             task {
                 while true do
-                    let! _ = Calls.attempt (fun () -> visit (List.randomChoiceWith random nodes))
+                    let! _ = Calls.tryCall (fun () -> visit (List.randomChoiceWith random nodes))
                     do! fleet.Sleep 0.5
             }
         )

@@ -44,7 +44,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
         if value = Deleted then
             fleet.Run(site, $"kv del {key} --table {table}")
         else
-            Calls.attempt (fun () -> client.Put(key, textOf value))
+            Calls.tryCall (fun () -> client.Put(key, textOf value))
 
     let run (site: Site) (token: string) (command: string) : Task =
         task {

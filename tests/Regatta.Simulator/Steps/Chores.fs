@@ -50,8 +50,8 @@ let private procedures (files: string) (other: string) =
 let private askAsOtherPrograms (fleet: Fleet) (node: Node) : Task =
     task {
         use program = node.Site.NewClient "another program"
-        let table, endpoint = Calls.bytes Layout.kept, fleet.EndpointOf node
-        let options () = Calls.timed fleet.World.Clock 3.0 fleet.Tokens.Admin
+        let table, endpoint = Calls.bytes Layout.permanentTable, fleet.EndpointOf node
+        let options () = Calls.withDeadline fleet.World.Clock 3.0 fleet.Tokens.Admin
         let sites = program.Dial(node.AddressForSites, Regatta.Security.CertificateStore.OfSystem)
 
         let drain (call: AsyncServerStreamingCall<'a>) : Task =
@@ -60,7 +60,10 @@ let private askAsOtherPrograms (fleet: Fleet) (node: Node) : Task =
         let changes from = Replication.ReplicateRequest(Table = table, LeaderIndex = from)
 
         let calls: Task list =
-            [ Etcd.Cluster.ClusterClient(endpoint.Etcd[Layout.kept]).MemberListAsync(Etcd.MemberListRequest(), options ()).ResponseAsync
+            [ Etcd.Cluster
+                  .ClusterClient(endpoint.Etcd[Layout.permanentTable])
+                  .MemberListAsync(Etcd.MemberListRequest(), options ())
+                  .ResponseAsync
               drain (Maintenance.Maintenance.MaintenanceClient(endpoint.V1).Backup(Maintenance.BackupRequest(Table = table), options ()))
               drain (Replication.Snapshot.SnapshotClient(sites).Stream(Replication.SnapshotRequest(Table = table), options ()))
               for from in [ 0UL; 1UL; 999_999UL ] do

@@ -17,7 +17,7 @@ type DamagedTables(fleet: Fleet, oracle: Oracle) =
     /// Whether a table is known not to continue a state.
     let lacks (state: AppliedState) (table: ITableStore) =
         table.Revision < state.Revision
-        || (let read = table.ReadChain state.Revision in state.Revision > 0L && read.Found && read.Chain <> state.Chain)
+        || (let read = table.ReadChainHash state.Revision in state.Revision > 0L && read.Found && read.Chain <> state.Chain)
 
     let repaired (node: Node) (entry: AppliedEntry) =
         let source = if isAlone node then "the upstream" else "a peer"

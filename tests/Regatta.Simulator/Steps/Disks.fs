@@ -75,7 +75,7 @@ type Disks(fleet: Fleet, oracle: Oracle, lostWrites: LostWrites) =
         let isAhead (other: Site) =
             fleet.PlanOf(other).MayLead
             && answersSince taken.Site other < infinity
-            && other.Nodes |> Seq.forall (fun node -> lineage.At(node, Layout.kept) |> Option.exists isNewer)
+            && other.Nodes |> Seq.forall (fun node -> lineage.At(node, Layout.permanentTable) |> Option.exists isNewer)
 
         if taken.IsSettled && oracle.Incidents.Count = 0 && siteIds () = taken.SiteIds then
             List.filter isAhead fleet.Sites

@@ -115,8 +115,8 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
 
     let recreate (site: Site) : Task =
         task {
-            do! run site $"table delete {Layout.recreated} --yes"
-            do! run site $"table create {Layout.recreated}"
+            do! run site $"table delete {Layout.recreatedTable} --yes"
+            do! run site $"table create {Layout.recreatedTable}"
         }
 
     let create (site: Site) : Task =
@@ -127,7 +127,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
             let useAt (creation: Answer) (asked: Node) : Task =
                 task {
                     let node, revision = fleet.EndpointOf asked, lineage.LeaderRevision(asked, Catalogue.name)
-                    let kv, options = V1.KV.KVClient node.V1, Calls.at node fleet.Tokens.Admin
+                    let kv, options = V1.KV.KVClient node.V1, Calls.optionsFor node fleet.Tokens.Admin
 
                     let read consistency : Task =
                         kv.RangeAsync(V1.RangeRequest(Table = table, Key = table, Consistency = consistency), options).ResponseAsync
@@ -187,7 +187,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         | Isolate(target, index, seconds) -> on target index (fun node -> lasting seconds node.set_IsIsolated)
         | StallTable(target, seconds) ->
             at target (fun site ->
-                site.Stall(Layout.kept, Groups.GroupStall.CommitsLate, TimeSpan.FromSeconds(float seconds))
+                site.Stall(Layout.permanentTable, Groups.GroupStall.CommitsLate, TimeSpan.FromSeconds(float seconds))
                 fleet.Sleep(float seconds))
         | SlowDisk(target, index, delay) -> on target index (atOnce (fun node -> node.DiskDelay <- TimeSpan.FromMilliseconds(float delay)))
         | FillDisks(target, space, seconds) ->
@@ -210,7 +210,7 @@ type Nemesis(fleet: Fleet, oracle: Oracle, operator: Operator, lostWrites: LostW
         // Sites that do not believe the forced site would be left without an upstream, and would have to be set up again.
         | Retire target -> at target (fun site -> if oracle.IsRefused oracle.Leader then Task.CompletedTask else retire site)
         | Distrust target -> at target (fun site -> refuse site $"access revoke group:{site.Name} *")
-        | Limit target -> at target (fun site -> refuse site $"limit set site-tables {site.Name} {Layout.kept} --yes")
+        | Limit target -> at target (fun site -> refuse site $"limit set site-tables {site.Name} {Layout.permanentTable} --yes")
         | CopyDisks -> at Leader copyDisks
         | RestoreDisks kind -> at Leader (fun _ -> restoreDisks kind)
         | Backup target -> at target (fun site -> run site $"backup create {backups}")

@@ -6,14 +6,17 @@ open System.Threading.Tasks
 open Regatta.Chaos.Operators
 open Regatta.Testing.Simulation
 
-let private readAnchor = $"kv get {Layout.anchor} --table {Layout.kept}"
+let private readAnchor = $"kv get {Layout.anchorKey} --table {Layout.permanentTable}"
 
 /// Two nodes race to join with one token. At most one may get in, and one must if the leader site stays well.
 let join (fleet: Fleet) (oracle: Oracle) (leader: Site) : Task =
     task {
         let journal, random = fleet.Journal, fleet.World.Scheduler.Random
         let name, began = $"shop{journal.Steps.Count}", journal.Seconds
-        let limits = List.randomChoiceWith random [ "--forward"; $"--tables {Layout.kept}"; $"--upstream {leader.Addresses}" ]
+
+        let limits =
+            List.randomChoiceWith random [ "--forward"; $"--tables {Layout.permanentTable}"; $"--upstream {leader.Addresses}" ]
+
         let! invited = fleet.Run(leader, $"site invite {name} {limits}")
 
         if invited.Code = 0 then

@@ -52,8 +52,8 @@ let tests =
               Expect.isFalse (MirroredFile.Exists voter) "the promises")
 
           test "a mirror does not undo what 1.0.0-rc.1 has written since" (fun path ->
-              let voter, place = write path "voter.json", Path.Combine(path, "place")
-              File.WriteAllText(place, File.ReadAllText(place).Trim() + "\n")
+              let voter, placePath = write path "voter.json", Path.Combine(path, "place")
+              File.WriteAllText(placePath, File.ReadAllText(placePath).Trim() + "\n")
               File.WriteAllText(voter, "13")
               Expect.isNone (repair path) "what is repaired"
               File.WriteAllText(voter, "")
@@ -61,7 +61,7 @@ let tests =
               Expect.equal (File.ReadAllText voter) "13" "the promise")
 
           test "repairs back off across restarts, for at most an hour under any clock" (fun path ->
-              let backoff (at: DateTimeOffset) = start path (fun directory -> directory.Repairs.Backoff(at).TotalMinutes)
+              let backoff (at: DateTimeOffset) = start path (fun directory -> directory.Repairs.GetBackoff(at).TotalMinutes)
 
               let minutes =
                   [ for _ in 1..10 do

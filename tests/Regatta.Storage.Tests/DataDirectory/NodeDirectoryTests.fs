@@ -33,7 +33,7 @@ let private directories =
                       Expect.isTrue (Directory.Exists directory.LogPath && Directory.Exists directory.TablesPath) "layout"
 
                       Expect.equal
-                          ((directory.States 10_007L).PathOf TableStates.First)
+                          ((directory.GetTableCopies 10_007L).PathOf TableCopyStore.InitialCopyId)
                           (Path.Combine(path, "tables", "10007", "0"))
                           "table"
 
@@ -41,7 +41,7 @@ let private directories =
                       directory.Identity)
 
               Expect.equal (first.Role, first.NodeId) (NodeRole.Leader, 1L) "identity"
-              Expect.notEqual first.History first.Store "ids of their own"
+              Expect.notEqual first.HistoryId first.StoreId "ids of their own"
               use again = open' path
               Expect.isFalse again.IsNew "not new"
               Expect.equal again.Identity first "the same"
@@ -50,7 +50,7 @@ let private directories =
           test "the leader site's history is adopted" (fun scratch ->
               let history = Guid.NewGuid()
               use directory = NodeDirectory.Open(scratch.Path "data", NodeRole.Follower, 2L, Nullable history)
-              Expect.equal (directory.Identity.Role, directory.Identity.History) (NodeRole.Follower, history) "identity")
+              Expect.equal (directory.Identity.Role, directory.Identity.HistoryId) (NodeRole.Follower, history) "identity")
 
           test "other users cannot enter it, even if they could before" (fun scratch ->
               Regatta.Testing.Needs.unix "permissions"
@@ -68,8 +68,8 @@ let private directories =
 
               Expect.stringContains (refused NodeRole.Follower 1L (Nullable())) "leader site" "role"
               Expect.stringContains (refused NodeRole.Leader 2L (Nullable())) "node 1" "node"
-              Expect.stringContains (refused NodeRole.Leader 1L (Nullable(Guid.NewGuid()))) (identity.History.ToString "N") "history"
-              use again = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable identity.History)
+              Expect.stringContains (refused NodeRole.Leader 1L (Nullable(Guid.NewGuid()))) (identity.HistoryId.ToString "N") "history"
+              use again = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable identity.HistoryId)
               Expect.equal again.Identity identity "refusals change nothing")
 
           test "a copy is reported until it is accepted, and a moved directory is not a copy" (fun scratch ->
@@ -84,9 +84,9 @@ let private directories =
               Expect.isFalse original.IsCopy "moved"
 
               using (open' copied) (fun copy ->
-                  Expect.isTrue (copy.IsCopy && not copy.IsInPlace) "copied"
-                  copy.TakeCopy()
-                  Expect.isTrue copy.IsInPlace "taken")
+                  Expect.isTrue (copy.IsCopy && not copy.IsOriginal) "copied"
+                  copy.AcceptCopy()
+                  Expect.isTrue copy.IsOriginal "taken")
 
               use again = open' copied
               Expect.isFalse again.IsCopy "taken before")
@@ -143,7 +143,7 @@ let private directories =
 
               using (open' path) (fun directory ->
                   use environment = Store.environment StorageOptions.Default
-                  use store = Store.openAt ((directory.States 10_001L).PathOf TableStates.First) environment
+                  use store = Store.openAt ((directory.GetTableCopies 10_001L).PathOf TableCopyStore.InitialCopyId) environment
                   Store.put store "a" "1"
                   store.Flush()
 
@@ -176,8 +176,8 @@ let private files =
               Needs.linux "a file that cannot be synced"
               // A pipe can be opened and written to, but not synced.
               let pipe = scratch.Path "pipe"
-              use made = Process.Start("mkfifo", pipe)
-              made.WaitForExit()
+              use mkfifo = Process.Start("mkfifo", pipe)
+              mkfifo.WaitForExit()
               use handle = File.OpenHandle(pipe, FileMode.Open, FileAccess.ReadWrite)
               Expect.stringContains (Failing.message<SyncFailedException, _>(fun () -> DurableFile.Sync(handle, pipe))) "errno 22" "a pipe")
 
@@ -185,16 +185,16 @@ let private files =
               let path = scratch.Path "node"
               let openInSite () = NodeDirectory.OpenInSite(path, NodeRole.Leader, 2L)
               let history = Guid.NewGuid()
-              let store = using (openInSite ()) (fun directory -> directory.Identity.Store)
+              let store = using (openInSite ()) (fun directory -> directory.Identity.StoreId)
 
               using (openInSite ()) (fun directory ->
-                  Expect.equal (directory.Identity.Store, directory.Identity.State) (store, NodeState.New) "the same store"
+                  Expect.equal (directory.Identity.StoreId, directory.Identity.State) (store, NodeState.New) "the same store"
                   directory.Join(history, ImmutableArray.Create(Guid.NewGuid(), store))
                   Expect.equal directory.Identity.State NodeState.Member "a founder is a member"
                   Expect.throwsT<InvalidOperationException> (fun () -> directory.Join(history, ImmutableArray.Empty)) "once")
 
               using (openInSite ()) (fun directory ->
-                  Expect.equal (directory.Identity.History, directory.Identity.State) (history, NodeState.Member) "stored"))
+                  Expect.equal (directory.Identity.HistoryId, directory.Identity.State) (history, NodeState.Member) "stored"))
 
           test "a node whose store id is not a founder's recovers first" (fun scratch ->
               let path = scratch.Path "node"
@@ -206,7 +206,7 @@ let private files =
 
               using (openInSite ()) (fun directory ->
                   Expect.equal directory.Identity.State NodeState.Recovering "stored"
-                  directory.Admit())
+                  directory.CompleteRecovery())
 
               using (openInSite ()) (fun directory -> Expect.equal directory.Identity.State NodeState.Member "admitted"))
 

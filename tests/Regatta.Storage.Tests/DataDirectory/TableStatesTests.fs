@@ -18,11 +18,11 @@ let private a1, private b2 = UInt128.MaxValue, UInt128.MaxValue - UInt128.One
 type private Group(scratch: Scratch) =
     let environment = Store.environment StorageOptions.Default
     member _.Root = scratch.Path "tables/7"
-    member group.States = TableStates group.Root
+    member group.States = TableCopyStore group.Root
     member _.Environment = environment
 
     /// A closed table at this revision, and this index as revisions come one by one.
-    member _.Make(path: string, revision: int) =
+    member _.CreateTable(path: string, revision: int) =
         use store = Store.openAt path environment
 
         for number in 1..revision do
@@ -30,17 +30,17 @@ type private Group(scratch: Scratch) =
 
         store.Flush()
 
-    member private group.Made(revision: int) =
+    member private group.CreateTempTable(revision: int) =
         let path = scratch.Path $"made-{Guid.NewGuid():N}"
-        group.Make(path, revision)
+        group.CreateTable(path, revision)
         path
 
-    member group.Add revision = group.States.Add(group.Made revision)
-    member group.Stage(hash: UInt128, revision) = group.States.Stage(hash, group.Made revision)
+    member group.Add revision = group.States.Add(group.CreateTempTable revision)
+    member group.Stage(hash: UInt128, revision) = group.States.StageSnapshot(hash, group.CreateTempTable revision)
 
     /// Names of the directories that nobody needs.
     member group.Obsolete(current: UInt128, revision: int64) =
-        group.States.Obsolete(current, fun staged -> staged.Revision > revision)
+        group.States.ListObsolete(current, fun staged -> staged.Revision > revision)
         |> Seq.map (fun path -> string (Path.GetFileName path))
         |> Seq.sort
         |> List.ofSeq
@@ -63,22 +63,22 @@ let private named (name: UInt128) = name.ToString "x"
 
 let private adding =
     [ test "a state gets a free name, also beside staged snapshots" (fun _ group ->
-          group.Make(group.States.PathOf TableStates.First, 1)
+          group.CreateTable(group.States.PathOf TableCopyStore.InitialCopyId, 1)
           group.Stage(a1, 2)
-          let one = group.Add 3
+          let first = group.Add 3
           let two = group.Add 4
-          Expect.equal (one, two) (UInt128.One, UInt128.One + UInt128.One) "numbers"
-          Directory.Delete(group.States.PathOf TableStates.First, true)
+          Expect.equal (first, two) (UInt128.One, UInt128.One + UInt128.One) "numbers"
+          Directory.Delete(group.States.PathOf TableCopyStore.InitialCopyId, true)
           Expect.equal (group.Add 5) (two + UInt128.One) "no name of an existing one"
           Expect.equal (revisionIn group (group.States.PathOf two)) 4L "content")
 
       test "a staged snapshot has the name of its content" (fun _ group ->
-          Expect.isFalse (group.States.Holds a1) "not yet"
+          Expect.isFalse (group.States.Contains a1) "not yet"
           group.Stage(a1, 3)
-          Expect.isTrue (group.States.Holds a1) "held"
-          Expect.sequenceEqual group.States.Names [ a1 ] "all"
-          Expect.isTrue (TableStates.IsContentHash a1) "a hash"
-          Expect.isFalse (TableStates.IsContentHash(group.Add 3)) "a number")
+          Expect.isTrue (group.States.Contains a1) "held"
+          Expect.sequenceEqual group.States.CopyIds [ a1 ] "all"
+          Expect.isTrue (TableCopyStore.IsContentHash a1) "a hash"
+          Expect.isFalse (TableCopyStore.IsContentHash(group.Add 3)) "a number")
 
       test "an existing staged snapshot is not replaced: it may be open, or acknowledged as staged" (fun _ group ->
           group.Stage(a1, 3)
@@ -95,11 +95,11 @@ let private adding =
 
 let private obsolete =
     [ test "states other than the table's are obsolete, except newer staged snapshots" (fun _ group ->
-          group.Make(group.States.PathOf TableStates.First, 1)
+          group.CreateTable(group.States.PathOf TableCopyStore.InitialCopyId, 1)
           group.Stage(a1, 5)
           group.Stage(b2, 6)
           let added = group.Add 9
-          Expect.equal (group.Obsolete(TableStates.First, 5L)) [ named added; named a1 ] "a newer one is promised"
+          Expect.equal (group.Obsolete(TableCopyStore.InitialCopyId, 5L)) [ named added; named a1 ] "a newer one is promised"
           Expect.equal (group.Obsolete(a1, 5L)) [ "0"; named added ] "the table's is none, whatever it is"
           Expect.equal (group.Obsolete(added, 9L)) [ "0"; named b2; named a1 ] "all others")
 
@@ -115,14 +115,14 @@ let private obsolete =
       test "half-deleted states of a crash have no name, and are deleted by the next look" (fun _ group ->
           group.Stage(a1, 3)
           Directory.Move(group.States.PathOf a1, group.States.PathOf a1 + ".dropped")
-          Expect.isFalse (group.States.Holds a1) "not held"
-          Expect.isEmpty group.States.Names "nor listed"
-          Expect.isEmpty (group.Obsolete(TableStates.First, 0L)) "nor obsolete"
+          Expect.isFalse (group.States.Contains a1) "not held"
+          Expect.isEmpty group.States.CopyIds "nor listed"
+          Expect.isEmpty (group.Obsolete(TableCopyStore.InitialCopyId, 0L)) "nor obsolete"
           Expect.isEmpty (Directory.GetFileSystemEntries group.Root) "gone") ]
 
-let private ending =
+let private cancellation =
     [ test "dropping the table deletes all states, damaged or not" (fun scratch group ->
-          group.Make(group.States.PathOf TableStates.First, 1)
+          group.CreateTable(group.States.PathOf TableCopyStore.InitialCopyId, 1)
           group.Stage(a1, 3)
           damage (group.States.PathOf a1)
 
@@ -144,26 +144,26 @@ let private ending =
           let target = scratch.Path "elsewhere"
           group.States.MoveTo target
           Expect.isFalse (Directory.Exists target) "there were none"
-          group.Make(group.States.PathOf TableStates.First, 1)
+          group.CreateTable(group.States.PathOf TableCopyStore.InitialCopyId, 1)
           let added = group.Add 4
           group.States.MoveTo target
-          Expect.isEmpty group.States.Names "moved"
-          Expect.sequenceEqual (Seq.sort (TableStates target).Names) [ TableStates.First; added ] "there") ]
+          Expect.isEmpty group.States.CopyIds "moved"
+          Expect.sequenceEqual (Seq.sort (TableCopyStore target).CopyIds) [ TableCopyStore.InitialCopyId; added ] "there") ]
 
 let private rebasing =
     [ test "a snapshot gets its index in another log, once or twice, and is otherwise unchanged" (fun scratch group ->
           let path = scratch.Path "state"
-          group.Make(path, 5)
+          group.CreateTable(path, 5)
           let before = TableStore.ReadFlushed path
 
           // Far below its index in its own log: that must not count as lost data.
           for _ in 1..2 do
-              TableStore.Rebase(path, 2L, 1L, group.Environment)
+              TableStore.SetAppliedIndexAndTerm(path, 2L, 1L, group.Environment)
               use store = Store.openAt path group.Environment
               Expect.equal store.Applied (AppliedState(2L, 1L, before.Revision, before.Incarnation, before.Chain)) "place and state"
               Expect.equal (store.Flushed, TableStore.ReadFlushed path) (store.Applied, store.Applied) "on disk"
               Expect.equal (Store.tryGet store "k5") (Some "at 5") "content"
-              Expect.isTrue (store.ReadChain 5L).Found "history"
+              Expect.isTrue (store.ReadChainHash 5L).Found "history"
 
           use store = Store.openAt path group.Environment
           Store.put store "next" "x"
@@ -171,21 +171,21 @@ let private rebasing =
 
       test "an interrupted change of the index is repeated" (fun scratch group ->
           let path = scratch.Path "state"
-          group.Make(path, 5)
+          group.CreateTable(path, 5)
           let flushed = File.ReadAllBytes(Path.Combine(path, "FLUSHED"))
-          TableStore.Rebase(path, 2L, 1L, group.Environment)
+          TableStore.SetAppliedIndexAndTerm(path, 2L, 1L, group.Environment)
           File.WriteAllBytes(Path.Combine(path, "FLUSHED"), flushed)
-          TableStore.Rebase(path, 2L, 1L, group.Environment)
+          TableStore.SetAppliedIndexAndTerm(path, 2L, 1L, group.Environment)
           use store = Store.openAt path group.Environment
           Expect.equal (store.Applied.Index, store.Applied.Revision) (2L, 5L) "in place")
 
       test "hard-linked files are not changed" (fun scratch group ->
           let path, shared = scratch.Path "state", scratch.Path "shared"
-          group.Make(path, 5)
+          group.CreateTable(path, 5)
           DurableFile.LinkFiles(path, shared)
           let read () = [ for file in Directory.GetFiles shared |> Array.sort -> file, File.ReadAllBytes file ]
           let before = read ()
-          TableStore.Rebase(path, 2L, 1L, group.Environment)
+          TableStore.SetAppliedIndexAndTerm(path, 2L, 1L, group.Environment)
 
           using (Store.openAt path group.Environment) (fun store ->
               Store.put store "next" "x"
@@ -211,10 +211,10 @@ let private closing =
           let view = store.OpenView()
           let cursor = view.Scan(KeyRange.From System.ReadOnlyMemory.Empty)
           Expect.isTrue (cursor.MoveNext()) "a record"
-          Expect.isFalse view.Ending.IsCancellationRequested "nobody has asked"
-          store.EndViews()
+          Expect.isFalse view.Closing.IsCancellationRequested "nobody has asked"
+          store.CancelViews()
           store.Dispose()
-          Expect.isTrue view.Ending.IsCancellationRequested "asked"
+          Expect.isTrue view.Closing.IsCancellationRequested "asked"
           Expect.throwsT<TableClosedException> (fun () -> cursor.MoveNext() |> ignore) "no further record"
           Expect.isFalse store.Closed.IsCompleted "it is open"
           Expect.throwsT<StorageRefusedException> (fun () -> (Store.openAt path group.Environment).Dispose()) "and cannot be opened"
@@ -224,4 +224,4 @@ let private closing =
           use again = Store.openAt path group.Environment
           Expect.equal again.Revision 2L "all is there") ]
 
-let tests = testList "states of a table" (adding @ obsolete @ ending @ rebasing @ closing)
+let tests = testList "states of a table" (adding @ obsolete @ cancellation @ rebasing @ closing)

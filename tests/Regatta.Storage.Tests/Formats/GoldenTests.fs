@@ -19,12 +19,12 @@ let private file name = Path.Combine(__SOURCE_DIRECTORY__, "..", "golden", name)
 let private hex (bytes: byte array) =
     bytes |> Array.chunkBySize 16 |> Array.map Convert.ToHexStringLower |> String.concat "\n" |> fun text -> text + "\n"
 
-let private isGolden name (actual: string) =
+let private expectGolden name (actual: string) =
     let expected = Regatta.Testing.Baseline.golden (file name) (Encoding.UTF8.GetBytes actual)
     Expect.equal actual (Encoding.UTF8.GetString expected) name
 
-let private golden name bytes = isGolden (name + ".hex") (hex bytes)
-let private ofGolden name = File.ReadAllLines(file (name + ".hex")) |> String.concat "" |> Convert.FromHexString
+let private golden name bytes = expectGolden (name + ".hex") (hex bytes)
+let private readGolden name = File.ReadAllLines(file (name + ".hex")) |> String.concat "" |> Convert.FromHexString
 let private key = "package/zlib1g"B
 let private header = RecordHeader(0x0102030405060708L, 0x1112131415161718L, 0x2122232425262728L)
 let private value = "the value"B
@@ -86,14 +86,14 @@ let private changed =
     NodeIdentity(
         identity.Role,
         identity.NodeId,
-        identity.History,
-        identity.Store,
+        identity.HistoryId,
+        identity.StoreId,
         identity.State,
         identity.Founders,
-        FirstNodes = ImmutableArray.Create(1L, 2L, 3L),
+        InitialNodeIds = ImmutableArray.Create(1L, 2L, 3L),
         Nodes = nodes,
         ConfiguredAddress = "south:8445",
-        Succeeds = Nullable epoch
+        PredecessorEpoch = Nullable epoch
     )
 
 let tests =
@@ -109,7 +109,7 @@ let tests =
 
               golden "value" bytes
               let mutable found = ReadOnlySpan.Empty
-              Expect.equal (ValueRecord.Decode(ReadOnlySpan(ofGolden "value"), ReadOnlySpan key, "", &found)) header "header"
+              Expect.equal (ValueRecord.Decode(ReadOnlySpan(readGolden "value"), ReadOnlySpan key, "", &found)) header "header"
               Expect.equal (found.ToArray()) value "value"
               refusesEveryFlip bytes (valueDecodes key)
               Expect.isFalse (valueDecodes "package/zlib1h"B bytes) "a value under another key")
@@ -125,7 +125,7 @@ let tests =
                       Epoch = epoch,
                       Compacted = 4L,
                       Break = HistoryBreak(7L, 6L, 5L),
-                      Staging = Staging(31, 8L, 9L),
+                      Staging = StagedRevisionScheme(31, 8L, 9L),
                       IsRetiring = true
                   )
 
@@ -133,7 +133,7 @@ let tests =
               let decode (bytes: byte array) : bool * AppliedState = AppliedRecord.TryDecode(ReadOnlySpan bytes)
               let fields (state: AppliedState) = state, state.Epoch, state.Compacted, state.Break, state.Staging, state.IsRetiring
               golden "applied" (encode true)
-              Expect.equal (ofGolden "applied" |> decode |> snd |> fields) (fields ring) "the state"
+              Expect.equal (readGolden "applied" |> decode |> snd |> fields) (fields ring) "the state"
               refusesEveryFlip (encode true) (decode >> fst)
 
               for hasHistory in [ false; true ] do
@@ -152,7 +152,7 @@ let tests =
               golden "changelog-key" changelogKey
 
               Expect.equal
-                  (ChangelogRecord.DecodeKey(ReadOnlySpan(ofGolden "changelog-key"), ""))
+                  (ChangelogRecord.DecodeKey(ReadOnlySpan(readGolden "changelog-key"), ""))
                   (struct (0x0102030405060708L, 0x090a0b0c))
                   "key"
 
@@ -174,14 +174,14 @@ let tests =
                       ChangelogRecord.Encode(Span bytes, ReadOnlySpan changelogKey, ReadOnlySpan value))
 
               golden "changelog-record" bytes
-              let record = ChangelogRecord.Decode(ReadOnlySpan(ofGolden "changelog-record"), ReadOnlySpan changelogKey, "")
+              let record = ChangelogRecord.Decode(ReadOnlySpan(readGolden "changelog-record"), ReadOnlySpan changelogKey, "")
               Expect.equal (record.ToArray()) value "record"
               refusesEveryFlip bytes (changelogDecodes changelogKey))
 
           testCase "the changelog's floor" (fun () ->
-              let bytes = encoded MetaRecord.FloorBytes (fun bytes -> MetaRecord.EncodeFloor(Span bytes, 0x0102030405060708L))
+              let bytes = encoded MetaRecord.FloorRecordBytes (fun bytes -> MetaRecord.EncodeFloor(Span bytes, 0x0102030405060708L))
               golden "changelog-floor" bytes
-              Expect.equal (MetaRecord.DecodeFloor(ReadOnlySpan(ofGolden "changelog-floor"), "")) 0x0102030405060708L "floor"
+              Expect.equal (MetaRecord.DecodeFloor(ReadOnlySpan(readGolden "changelog-floor"), "")) 0x0102030405060708L "floor"
               let decodes (bytes: byte array) = throwsCorruption (fun () -> MetaRecord.DecodeFloor(ReadOnlySpan bytes, "") |> ignore)
               refusesEveryFlip bytes decodes)
 
@@ -190,19 +190,20 @@ let tests =
               let key = encoded MetaRecord.MarkKeyBytes (fun bytes -> MetaRecord.EncodeMarkKey(Span bytes, mark.Revision))
 
               let bytes =
-                  encoded MetaRecord.MarkBytes (fun bytes -> let mark = mark in MetaRecord.EncodeMark(Span bytes, ReadOnlySpan key, &mark))
+                  encoded MetaRecord.MarkRecordBytes (fun bytes ->
+                      let mark = mark in MetaRecord.EncodeMark(Span bytes, ReadOnlySpan key, &mark))
 
               golden "changelog-mark-key" key
               golden "changelog-mark" bytes
               let decode (key: byte array) (bytes: byte array) = MetaRecord.DecodeMark(ReadOnlySpan key, ReadOnlySpan bytes, "")
-              Expect.equal (decode (ofGolden "changelog-mark-key") (ofGolden "changelog-mark")) mark "mark"
+              Expect.equal (decode (readGolden "changelog-mark-key") (readGolden "changelog-mark")) mark "mark"
               refusesEveryFlip bytes (fun bytes -> throwsCorruption (fun () -> decode key bytes |> ignore))
               refusesEveryFlip key (fun key -> throwsCorruption (fun () -> decode key bytes |> ignore)))
 
           for name, identity in [ "node.json", identity; "node-changed.json", changed ] do
               testCase $"a node's identity, {name}" (fun () ->
                   let bytes = NodeIdentityFile.Encode identity
-                  isGolden name (Encoding.UTF8.GetString bytes)
+                  expectGolden name (Encoding.UTF8.GetString bytes)
                   let decode (bytes: byte array) = NodeIdentityFile.Decode("node.json", ReadOnlyMemory bytes)
                   Expect.equal (decode (File.ReadAllBytes(file name))) identity "identity"
 

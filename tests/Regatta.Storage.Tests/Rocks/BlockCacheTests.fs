@@ -11,7 +11,7 @@ open Regatta.Storage.Tests
 
 let private keys = 60_000
 let private key (number: int) = $"key-%08d{number}"
-let private plenty () = Int64.MaxValue
+let private unlimitedSpace () = Int64.MaxValue
 
 let private fill (store: TableStore) count =
     let random = Random 1
@@ -26,10 +26,19 @@ let private fill (store: TableStore) count =
     Store.compact store
 
 /// Makes the store write its files as 1.0.0-rc.1 did.
-let private useWholeFilters (store: TableStore) =
+let private useUnpartitionedFilters (store: TableStore) =
     let mutable error = 0n
     let names, values = [| "block_based_table_factory" |], [| "{index_type=kBinarySearch;partition_filters=false}" |]
-    LibRocksDb.rocksdb_set_options_cf (store.Database.DangerousGetHandle(), store.Database.Handle Family.Data, 1, names, values, &error)
+
+    LibRocksDb.rocksdb_set_options_cf (
+        store.Database.DangerousGetHandle(),
+        store.Database.FamilyHandle Family.Data,
+        1,
+        names,
+        values,
+        &error
+    )
+
     Expect.equal error 0n "the option is set"
 
 let private opened (scratch: Scratch) body =
@@ -61,27 +70,30 @@ let tests =
         [ testCase "a get reads only a piece of a file's filter and index" (fun () ->
               use scratch = table ignore
               Expect.isLessThan (coldReadBytes scratch) maxColdReadBytes "bytes"
-              opened scratch (fun store -> Expect.isFalse (store.UpgradeNextFile(scratch.Root, plenty)) "a new file is rewritten"))
+              opened scratch (fun store -> Expect.isFalse (store.UpgradeNextFile(scratch.Root, unlimitedSpace)) "a new file is rewritten"))
 
           testCase "a file of 1.0.0-rc.1 is rewritten once, when there is room" (fun () ->
-              use scratch = table useWholeFilters
+              use scratch = table useUnpartitionedFilters
               Expect.isGreaterThan (coldReadBytes scratch) (4L * maxColdReadBytes) "bytes before"
 
               opened scratch (fun store ->
-                  let before = Store.content store.Latest
-                  let calls = [ for free in [ (fun () -> 1000L); plenty; plenty ] -> store.UpgradeNextFile(scratch.Root, free) ]
+                  let before = Store.content store.LatestView
+
+                  let calls =
+                      [ for free in [ (fun () -> 1000L); unlimitedSpace; unlimitedSpace ] -> store.UpgradeNextFile(scratch.Root, free) ]
+
                   Expect.equal calls [ false; true; false ] "which calls have rewritten a file"
-                  Expect.isTrue (Store.content store.Latest = before) "the content is unchanged")
+                  Expect.isTrue (Store.content store.LatestView = before) "the content is unchanged")
 
               Expect.isLessThan (coldReadBytes scratch) maxColdReadBytes "bytes after")
 
           testCase "a damaged file of 1.0.0-rc.1 is left to the repair, and the table goes on" (fun () ->
-              use scratch = table useWholeFilters
+              use scratch = table useUnpartitionedFilters
               let file = Directory.GetFiles(scratch.Path "table", "*.sst") |> Array.maxBy (fun path -> FileInfo(path).Length)
               File.WriteAllBytes(file, File.ReadAllBytes file |> Array.mapi (fun at old -> if at = 100 then ~~~old else old))
 
               opened scratch (fun store ->
-                  Expect.isFalse (store.UpgradeNextFile(scratch.Root, plenty)) "the file is rewritten"
+                  Expect.isFalse (store.UpgradeNextFile(scratch.Root, unlimitedSpace)) "the file is rewritten"
                   Expect.isNotNull store.Damage "the damage"
                   Store.put store "later" "value"
                   store.Flush()))
@@ -94,7 +106,7 @@ let tests =
               let usage =
                   [ for _ in 1..8 do
                         fill store 5000
-                        Store.content store.Latest |> ignore
+                        Store.content store.LatestView |> ignore
                         environment.BlockCacheUsage ]
 
               Expect.isLessThan (List.last usage) (3L * usage.Head) $"bytes after each round: %A{usage}") ]

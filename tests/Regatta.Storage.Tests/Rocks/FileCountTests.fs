@@ -15,7 +15,7 @@ let private dataFiles directory = Directory.GetFiles(directory, "*.sst").Length
 let private ascending (number: int) = $"key-%08d{number}"
 
 /// Waits until RocksDB has no compaction left, and has deleted their inputs.
-let private settle (store: TableStore) =
+let private waitForCompactions (store: TableStore) =
     let options = Native.rocksdb_wait_for_compact_options_create ()
     Native.rocksdb_wait_for_compact_options_set_wait_for_purge (options, 1uy)
     let mutable error = 0n
@@ -24,10 +24,10 @@ let private settle (store: TableStore) =
     Native.rocksdb_wait_for_compact_options_destroy options
 
 let private mergeAll (store: TableStore) =
-    settle store
+    waitForCompactions store
 
     while store.MergeSmallFiles(fun () -> Int64.MaxValue) do
-        settle store
+        waitForCompactions store
 
 /// Data files under a directory that this process has open.
 let private openDataFiles (root: string) =
@@ -37,7 +37,7 @@ let private openDataFiles (root: string) =
     |> Seq.length
 
 /// Without merges: two files for each flush.
-let private pileUp directory flushes =
+let private flushWithoutMerging directory flushes =
     use environment = Store.environment StorageOptions.Default
     use store = Store.openAt directory environment
 
@@ -45,7 +45,7 @@ let private pileUp directory flushes =
         Store.put store (ascending number) "value"
         store.Flush()
         // If its compactions fall behind, RocksDB merges the files of level 0.
-        settle store
+        waitForCompactions store
 
     Expect.isGreaterThanOrEqual (dataFiles directory) (2 * flushes) "the pile"
 
@@ -54,7 +54,7 @@ let private expectAll store count =
         Expect.equal (Store.tryGet store (ascending number)) (Some "value") (ascending number)
 
 /// A month of one put a minute, with the node's default limits of the changelog. A flush costs about 15 ms of CPU.
-let private month name (key: int -> string) tables perFlush =
+let private simulateMonth name (key: int -> string) tables perFlush =
     testCase $"a month of slow writes with %s{name} keys leaves fewer than 20 data files a table" (fun () ->
         let minutes = 30 * 24 * 60
         let limits = ChangelogLimits(1_000_000L, 1L <<< 30, TimeSpan.FromDays 7.0)
@@ -86,7 +86,7 @@ let private month name (key: int -> string) tables perFlush =
 /// Feeds files of one size to the policy, as flushes with ascending keys do. Returns the files that remain, and the bytes rewritten.
 let private simulate family (bytes: int64) flushes =
     let rec merge (files: LiveFile list) rewritten =
-        match List.ofSeq (SmallFiles.Pick files) with
+        match List.ofSeq (SstMergePicker.PickMergeRuns files) with
         | [] -> files, rewritten
         | run :: _ ->
             let first = List.findIndex ((=) run[0]) files
@@ -101,9 +101,9 @@ let private simulate family (bytes: int64) flushes =
 let tests =
     testList
         "number of files"
-        [ month "ascending" ascending (Scale.pick 1 100) (Scale.pick 720 120)
+        [ simulateMonth "ascending" ascending (Scale.pick 1 100) (Scale.pick 720 120)
           // In the long scale with the default flush interval of 5 minutes.
-          month "descending" (fun number -> ascending (99_999_999 - number)) 1 (Scale.pick 720 5)
+          simulateMonth "descending" (fun number -> ascending (99_999_999 - number)) 1 (Scale.pick 720 5)
 
           testCase "a busy table does not rewrite its changelog, and rewrites its data once" (fun () ->
               let bytes = 6L <<< 20
@@ -120,7 +120,7 @@ let tests =
               Needs.linux "/proc"
               use scratch = new Scratch()
               let directory = scratch.Path "table"
-              pileUp directory 60
+              flushWithoutMerging directory 60
               // Room for 4 tables, and 25 files to lend.
               use environment = Store.environment (StorageOptions(OpenFiles = OpenFileLimit 500L))
 
@@ -153,7 +153,7 @@ let tests =
                       for store in [ first; second ] do
                           Store.put store (ascending number) "value"
                           store.Flush()
-                          settle store
+                          waitForCompactions store
                           store.Database.ReserveOpenFiles(dataFiles store.Directory)
 
                   expectAll first 30
@@ -161,16 +161,16 @@ let tests =
                   Expect.isGreaterThan (dataFiles first.Directory) 60 "data files"
                   Expect.isLessThanOrEqual (openDataFiles scratch.Root) (10 + 10 + 25) "open files"
 
-              pileUp (scratch.Path "third") 12
+              flushWithoutMerging (scratch.Path "third") 12
               use third = Store.openAt (scratch.Path "third") environment
               Expect.equal (openDataFiles scratch.Root) (dataFiles third.Directory) "the next table keeps all its files open")
 
           testCase "with the highest limit of tables, each keeps two data files open and can read all others" (fun () ->
               Needs.linux "/proc"
               use scratch = new Scratch()
-              let limit = OpenFileLimit(420L, WantedTables = 100)
-              Expect.equal (limit.MaxTables, limit.Connections) (2, 4) "tables and connections"
-              pileUp (scratch.Path "table") 20
+              let limit = OpenFileLimit(420L, ConfiguredMaxTables = 100)
+              Expect.equal (limit.MaxTables, limit.MaxConnections) (2, 4) "tables and connections"
+              flushWithoutMerging (scratch.Path "table") 20
               use environment = Store.environment (StorageOptions(OpenFiles = limit))
               use _ = Store.openAt (scratch.Path "other") environment
               use store = Store.openAt (scratch.Path "table") environment

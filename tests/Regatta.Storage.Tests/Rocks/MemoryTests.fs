@@ -11,10 +11,10 @@ open Regatta.Testing
 /// glibc marks a block that has a mapping of its own, and so goes back to the kernel when it is freed, in the word before it.
 let private hasOwnMapping (block: nativeint) = Marshal.ReadInt64(block, -8) &&& 2L <> 0L
 
-/// So many blocks of a size at the same time; what `look` says of the last one.
-let private withBlocks count (bytes: int) look =
+/// So many blocks of a size at the same time; what `inspect` says of the last one.
+let private withBlocks count (bytes: int) inspect =
     let blocks = Array.init count (fun _ -> Marshal.AllocHGlobal bytes)
-    let seen = look (Array.last blocks)
+    let seen = inspect (Array.last blocks)
     Array.iter Marshal.FreeHGlobal blocks
     seen
 

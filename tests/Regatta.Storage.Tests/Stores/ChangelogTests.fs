@@ -166,7 +166,7 @@ let tests =
 
           test "chain hashes exist as long as their records, and always for the newest revision" (fun directory environment clock ->
               use store = Store.openAt directory environment
-              let machine = TableMachine(store, Guid.Empty)
+              let machine = TableStateMachine(store, Guid.Empty)
 
               let apply revision =
                   let writer = EntryWriter()
@@ -174,25 +174,25 @@ let tests =
                   machine.Apply(ReadOnlySpan [| CommittedEntry(revision, 1L, writer.ToPayload(), null) |])
                   store.Applied.Chain
 
-              Expect.equal (store.ReadChain 0L) (ChainRead(true, ChainHash(), 0L)) "of a new table"
+              Expect.equal (store.ReadChainHash 0L) (ChainHashLookup(true, ChainHash(), 0L)) "of a new table"
               let chains = [ for revision in 1L .. 20L -> revision, apply revision ]
 
               for revision, chain in chains do
-                  Expect.equal (store.ReadChain revision) (ChainRead(true, chain, 1L)) $"revision {revision}"
+                  Expect.equal (store.ReadChainHash revision) (ChainHashLookup(true, chain, 1L)) $"revision {revision}"
 
               store.CompactChangelog(count 5L) |> ignore
 
               for revision, chain in chains do
-                  let expected = if revision < 16L then ChainRead(false, ChainHash(), 16L) else ChainRead(true, chain, 16L)
-                  Expect.equal (store.ReadChain revision) expected $"revision {revision}, trimmed"
+                  let expected = if revision < 16L then ChainHashLookup(false, ChainHash(), 16L) else ChainHashLookup(true, chain, 16L)
+                  Expect.equal (store.ReadChainHash revision) expected $"revision {revision}, trimmed"
 
               let keep = age (TimeSpan.FromHours 1.0)
               store.CompactChangelog keep |> ignore
               clock.Advance(TimeSpan.FromHours 2.0)
               Expect.equal (store.CompactChangelog keep) 0L "all is trimmed"
-              Expect.equal (store.ReadChain 20L) (ChainRead(true, snd chains[19], 20L)) "the newest, from the state"
-              Expect.equal (store.ReadChain 19L) (ChainRead(false, ChainHash(), 20L)) "no record is left"
-              Expect.throwsT<ArgumentOutOfRangeException> (fun () -> store.ReadChain 21L |> ignore) "a revision to come")
+              Expect.equal (store.ReadChainHash 20L) (ChainHashLookup(true, snd chains[19], 20L)) "the newest, from the state"
+              Expect.equal (store.ReadChainHash 19L) (ChainHashLookup(false, ChainHash(), 20L)) "no record is left"
+              Expect.throwsT<ArgumentOutOfRangeException> (fun () -> store.ReadChainHash 21L |> ignore) "a revision to come")
 
           test "compaction by bytes keeps what fits, to within a mark" (fun directory environment _ ->
               use store = Store.openAt directory environment
@@ -248,7 +248,7 @@ let tests =
 
                   use store = Store.openAt directory environment
                   Expect.equal (store.CompactChangelog keep) store.Revision $"after a restart at {days}"
-                  Expect.all store.Times (fun mark -> mark.Time <= wrong.GetUtcNow()) "no time is in the future"
+                  Expect.all store.RevisionTimes (fun mark -> mark.Time <= wrong.GetUtcNow()) "no time is in the future"
                   clock.Advance(TimeSpan.FromMinutes 2.0)
                   store.CompactChangelog keep |> ignore
                   clock.Advance(TimeSpan.FromHours 1.0)
@@ -355,10 +355,10 @@ let tests =
                               for item in records.Items do
                                   Expect.equal item.Revision next "the next revision"
                                   next <- next + 1L
-                          | :? ChangelogRead.Compacted as gone ->
-                              Expect.isGreaterThan gone.Oldest next "it is gone"
+                          | :? ChangelogRead.Compacted as compactedRead ->
+                              Expect.isGreaterThan compactedRead.OldestRevision next "it is gone"
                               compacted <- compacted + 1
-                              next <- gone.Oldest
+                              next <- compactedRead.OldestRevision
                               reader <- ChangelogReader(store, next, ChangeParts.All)
                           | _ -> ()
 

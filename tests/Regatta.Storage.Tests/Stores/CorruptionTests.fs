@@ -13,7 +13,7 @@ open Regatta.Storage.Tests
 open Regatta.Testing
 
 [<NoComparison>]
-type private Everything =
+type private TableDump =
     { Applied: AppliedState
       Content: (string * RecordHeader * string) list
       Points: (string * string option) list
@@ -87,7 +87,7 @@ let private verifies directory environment =
     byFile
 
 let private read expected directory environment =
-    let isIntact = passes (fun () -> TableChecksums.Verify directory |> ignore)
+    let isIntact = passes (fun () -> TableFileVerifier.Verify directory |> ignore)
 
     try
         let found = readAll directory environment
@@ -121,7 +121,7 @@ let private kind (file: string) =
     | _ -> "incidental"
 
 /// When damage was found.
-type private Found =
+type private DetectedAt =
     | AtRead
     | AtVerify
     | Never
@@ -130,15 +130,15 @@ type private Found =
 let private sweep trials (damage: Random -> string -> string) =
     use scratch = new Scratch()
     use environment = Store.environment StorageOptions.Default
-    let sound = scratch.Path "sound"
-    build sound environment
-    let expected = readAll sound environment
+    let intact = scratch.Path "sound"
+    build intact environment
+    let expected = readAll intact environment
     // Opening has written a new manifest; this is the state that is damaged.
     let random = Random Seed.current
 
     [ for trial in 1..trials do
           let directory = scratch.Path $"trial-{trial}"
-          copy sound directory
+          copy intact directory
           let files = Directory.GetFiles directory |> Array.filter (fun file -> FileInfo(file).Length > 0L) |> Array.sort
           // Kinds first, files second: the many table files must not crowd out the few that hold it all together.
           let kinds = files |> Array.groupBy kind
@@ -149,7 +149,7 @@ let private sweep trials (damage: Random -> string -> string) =
           Directory.Delete(directory, true)
 
           match result with
-          | Wrong how -> failtestf "seed %d, trial %d, %s: %s: %s" Seed.current trial (nameOf file) what how
+          | Wrong detail -> failtestf "seed %d, trial %d, %s: %s: %s" Seed.current trial (nameOf file) what detail
           | Refused message when not (message.Contains directory) -> failtestf "the message does not name %s: %s" directory message
           | Refused message when name = "SST" && not (message.Contains(nameOf file)) ->
               failtestf "seed %d, trial %d, %s: %s: the message does not name the file: %s" Seed.current trial (nameOf file) what message
@@ -157,12 +157,12 @@ let private sweep trials (damage: Random -> string -> string) =
           | Right false -> name, AtVerify
           | Right true -> name, Never ]
 
-let private tell what results =
+let private printSummary what results =
     for name, outcomes in results |> List.groupBy fst do
         let counts = outcomes |> List.countBy snd |> List.map (fun (found, count) -> $"%d{count} %A{found}")
         printfn "%s, %s: %s" what name (String.concat ", " counts)
 
-let private foundAs found name results = results |> List.filter (fun result -> result = (name, found)) |> List.length
+let private countDetected found name results = results |> List.filter (fun result -> result = (name, found)) |> List.length
 
 /// Bytes of the blocks that hold a table file's entries, at its beginning, as its properties say.
 let private entryBytes (file: string) =
@@ -202,46 +202,54 @@ let tests =
         "damaged files"
         [ testCase "a table with a flipped bit is correct or refused" (fun () ->
               let results = sweep (Scale.pick 80 6_000) flip
-              tell "flipped" results
+              printSummary "flipped" results
 
               for name in [ "SST"; "CURRENT"; "FLUSHED"; "MANIFEST" ] do
-                  Expect.isGreaterThan (foundAs AtRead name results) 0 $"flips in {name} are found"
+                  Expect.isGreaterThan (countDetected AtRead name results) 0 $"flips in {name} are found"
 
               // What is never found changes nothing that is read. RocksDB checks neither a table file's properties, which only tools look at, nor
               // what a crash may have torn at a manifest's end.
               for name in [ "CURRENT"; "FLUSHED" ] do
-                  Expect.equal (foundAs Never name results) 0 $"every flip in {name} is found")
+                  Expect.equal (countDetected Never name results) 0 $"every flip in {name} is found")
 
           testCase "a table with a truncated file is correct or refused" (fun () ->
               let results = sweep (Scale.pick 40 2_000) truncate
-              tell "cut" results
+              printSummary "cut" results
 
               for name in [ "SST"; "CURRENT"; "FLUSHED" ] do
-                  Expect.isGreaterThan (foundAs AtRead name results) 0 $"cuts of {name} are found"
-                  Expect.equal (foundAs Never name results + foundAs AtVerify name results) 0 $"every cut of {name} is found at once")
+                  Expect.isGreaterThan (countDetected AtRead name results) 0 $"cuts of {name} are found"
+
+                  Expect.equal
+                      (countDetected Never name results + countDetected AtVerify name results)
+                      0
+                      $"every cut of {name} is found at once")
 
           testCase "a table with a missing file is correct or refused" (fun () ->
               let results = sweep (Scale.pick 40 400) remove
-              tell "removed" results
+              printSummary "removed" results
 
               for name in [ "SST"; "CURRENT"; "FLUSHED"; "MANIFEST" ] do
-                  Expect.isGreaterThan (foundAs AtRead name results) 0 $"a missing {name} is found"
-                  Expect.equal (foundAs Never name results + foundAs AtVerify name results) 0 $"every missing {name} is found at once")
+                  Expect.isGreaterThan (countDetected AtRead name results) 0 $"a missing {name} is found"
+
+                  Expect.equal
+                      (countDetected Never name results + countDetected AtVerify name results)
+                      0
+                      $"every missing {name} is found at once")
 
           testCase "a damaged table file is named in the error, although RocksDB names another one" (fun () ->
               use scratch = new Scratch()
               use environment = Store.environment StorageOptions.Default
-              let sound = scratch.Path "sound"
-              build sound environment
-              readAll sound environment |> ignore
-              let file = Directory.GetFiles(sound, "*.sst") |> Array.minBy (fun file -> FileInfo(file).Length) |> nameOf
-              let length = int (FileInfo(Path.Combine(sound, file)).Length)
-              let entries = entryBytes (Path.Combine(sound, file))
+              let intact = scratch.Path "sound"
+              build intact environment
+              readAll intact environment |> ignore
+              let file = Directory.GetFiles(intact, "*.sst") |> Array.minBy (fun file -> FileInfo(file).Length) |> nameOf
+              let length = int (FileInfo(Path.Combine(intact, file)).Length)
+              let entries = entryBytes (Path.Combine(intact, file))
               let mutable refusals = 0
 
               for at in 0 .. Scale.pick 40 3 .. length - 1 do
                   let directory = scratch.Path $"byte-{at}"
-                  copy sound directory
+                  copy intact directory
                   let bytes = File.ReadAllBytes(Path.Combine(directory, file))
                   bytes[at] <- bytes[at] ^^^ 0xffuy
                   File.WriteAllBytes(Path.Combine(directory, file), bytes)
@@ -264,17 +272,17 @@ let tests =
           testCase "a manifest with a changed record type is refused, although RocksDB would read it for ever" (fun () ->
               use scratch = new Scratch()
               use environment = Store.environment StorageOptions.Default
-              let sound = scratch.Path "sound"
-              build sound environment
-              let expected = readAll sound environment
-              let manifest = Directory.GetFiles(sound, "MANIFEST*") |> Array.exactlyOne
+              let intact = scratch.Path "sound"
+              build intact environment
+              let expected = readAll intact environment
+              let manifest = Directory.GetFiles(intact, "MANIFEST*") |> Array.exactlyOne
               let bytes = File.ReadAllBytes manifest
               // A record is [checksum u32][length u16][type u8][data]. This is the type of the second one.
               let at = 7 + int (BitConverter.ToUInt16(bytes, 4)) + 6
 
               for value in List.except [ bytes[at] ] [ 0uy .. 255uy ] do
                   let directory = scratch.Path $"type-{value}"
-                  copy sound directory
+                  copy intact directory
                   File.WriteAllBytes(Path.Combine(directory, nameOf manifest), Array.updateAt at value bytes)
 
                   match outcome expected directory environment with
@@ -293,7 +301,7 @@ let tests =
                   let directory = Directory.CreateDirectory(scratch.Path trick).FullName
                   File.WriteAllText(Path.Combine(directory, "CURRENT"), current)
                   File.WriteAllBytes(Path.Combine(directory, "MANIFEST-000005"), kinds |> List.map record |> Array.concat)
-                  Expect.stringContains (string (RecordHeaders.FindDamage directory)) "MANIFEST-000005" trick)
+                  Expect.stringContains (string (WalHeaderCheck.FindDamage directory)) "MANIFEST-000005" trick)
 
           testCase "what a power loss may leave is not taken for a changed record type" (fun () ->
               use scratch = new Scratch()

@@ -24,20 +24,20 @@ let private delete range : TxnOp = TxnOp.DeleteRange(range, false, false)
 let private apply (store: TableStore) (command: TableCommand) =
     let writer = EntryWriter()
     writer.Append command
-    TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
+    TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
 let private write (store: TableStore) (operations: TxnOp list) =
     if store.Staging.IsStaged then
-        let next = store.Staging.After store.Revision
+        let next = store.Staging.NextRevision store.Revision
         apply store (ReleaseCommand(Store.incarnation, store.Revision, next, store.Staging, Operations = operations.ToImmutableArray()))
     else
         apply store (TxnCommand(ImmutableArray.Empty, operations.ToImmutableArray(), ImmutableArray.Empty))
 
 /// A view that counts the steps of its cursors.
-type private Metered(view: ITableView, steps: int64 ref) =
+type private CountingView(view: ITableView, steps: int64 ref) =
     interface ITableView with
         member _.Revision = view.Revision
-        member _.Counts = view.Counts
+        member _.KeyCountCache = view.KeyCountCache
         member _.TryGetHeader(_, _) = raise (NotSupportedException())
         member _.TryGet(_, _, _) = raise (NotSupportedException())
         member _.Dispose() = view.Dispose()
@@ -62,7 +62,7 @@ type private Metered(view: ITableView, steps: int64 ref) =
 /// None if the count needs more work than that.
 let private countWithin units view range =
     use counter = new KeyCounter(view, range)
-    if counter.Advance units then Some(counter.Take().Count) else None
+    if counter.Advance units then Some(counter.TakeResult().Count) else None
 
 let private count view range = (countWithin Int64.MaxValue view range).Value
 
@@ -75,7 +75,7 @@ let private withKeys size name (body: TableStore -> unit) =
         use scratch = new Scratch()
         use environment = Store.environment StorageOptions.Default
         use store = Store.openAt (scratch.Path "table") environment
-        store.KeepHistory true
+        store.SetHistoryEnabled true
         write store (List.init size put)
         body store)
 
@@ -88,15 +88,17 @@ let private exact =
         let mutable derived = 0
 
         for round in 1..rounds do
-            store.PlanCompaction limits
+            store.UpdateValueSaveCutoff limits
 
             match draw.Next 60 with
             | _ when round = rounds * 3 / 4 ->
-                let since = Staging().After store.Revision
-                apply store (ReleaseCommand(Store.incarnation, store.Revision, since, Staging(0, since, 0L)))
+                let since = StagedRevisionScheme().NextRevision store.Revision
+                apply store (ReleaseCommand(Store.incarnation, store.Revision, since, StagedRevisionScheme(0, since, 0L)))
                 Expect.isTrue store.Staging.IsStaged "the table is staged"
             | 0 when not store.Staging.IsStaged ->
-                apply store (BreakCommand(store.Revision + 100L, SiteEpoch(), Store.incarnation, After = store.Break.Revision))
+                apply
+                    store
+                    (BreakCommand(store.Revision + 100L, SiteEpoch(), Store.incarnation, PreviousBreakRevision = store.Break.Revision))
             | 1 when round % 3 = 0 -> store.DeleteHistory(store.Revision, Threading.CancellationToken.None)
             | _ ->
                 let around = draw.Next 600
@@ -113,9 +115,9 @@ let private exact =
             store.CompactChangelog limits |> ignore
 
             for _ in 1..3 do
-                let past = if draw.Next 2 = 0 then null else store.OpenPast revisions[max 0 (revisions.Count - 1 - draw.Next 10)]
+                let past = if draw.Next 2 = 0 then null else store.OpenViewAt revisions[max 0 (revisions.Count - 1 - draw.Next 10)]
                 let steps = ref 0L
-                use view = new Metered(Option.ofObj past |> Option.defaultWith store.OpenView, steps)
+                use view = new CountingView(Option.ofObj past |> Option.defaultWith store.OpenView, steps)
                 let start = draw.Next(draw.Next(1, 600))
                 let range = if draw.Next 2 = 0 then from start else between start (150 * draw.Next 5)
                 // The view must not see this write.
@@ -135,11 +137,11 @@ let private paging (name: string) (viewAt: TableStore -> int64 -> ITableView) =
         let steps = ref 0L
 
         let page start =
-            use view = new Metered(viewAt store first, steps)
+            use view = new CountingView(viewAt store first, steps)
             let total = count view (from start)
-            use reader = new SelectionReader(view, Selection(from start, 20L), Int64.MaxValue, Total = total)
+            use reader = new EtcdRangeReader(view, EtcdRangeQuery(from start, 20L), Int64.MaxValue, TotalCount = total)
             reader.Advance Int64.MaxValue |> ignore
-            let read = reader.Take()
+            let read = reader.TakeResult()
             let added = (view :> ITableView).Revision - first
             Expect.equal (read.Records.Length, read.More, read.Count) (20, total > 20L, int64 (6000 - start) + added) $"from {start}"
 
@@ -169,7 +171,7 @@ let private resumed =
 let private inTransaction =
     withKeys 3000 "a read-only transaction uses earlier counts" (fun store ->
         let steps = ref 0L
-        use view = new Metered(store.OpenView(), steps)
+        use view = new CountingView(store.OpenView(), steps)
         let counts = [ for start in 0..9 -> TxnOp.Range(from start, 0L, false, true) :> TxnOp ].ToImmutableArray()
         let result = TableQueries.Evaluate(view, TxnCommand(ImmutableArray.Empty, counts, ImmutableArray.Empty), PageSize.Default)
         Expect.equal [ for read in result.Responses -> (read :?> TxnOpResult.Range).Count ] [ 3000L .. (-1L) .. 2991L ] "counts"
@@ -191,7 +193,7 @@ let tests =
     testList
         "counting keys"
         [ exact
-          paging "at one revision" (fun store revision -> nonNull (store.OpenPast revision))
+          paging "at one revision" (fun store revision -> nonNull (store.OpenViewAt revision))
           paging "at the newest revision" (fun store _ -> store.OpenView())
           resumed
           inTransaction

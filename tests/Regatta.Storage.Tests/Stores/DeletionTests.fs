@@ -19,7 +19,7 @@ let private all = KeyRange.Interval(key 0, key records)
 let private apply (store: TableStore) (commands: TableCommand seq) =
     let writer = EntryWriter()
     Seq.iter writer.Append commands
-    TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
+    TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
 let private put number value = PutCommand(key number, Bytes.ofText value, false) :> TableCommand
 let private delete range = DeleteRangeCommand(range, false, false) :> TableCommand
@@ -34,7 +34,7 @@ let private filled body =
     body store
 
 /// How many deleted entries the database passes until it finds the first record.
-let private passed (store: TableStore) =
+let private skippedTombstones (store: TableStore) =
     Native.count [ 10; 11 ] (fun () ->
         use view = store.OpenView()
         use cursor = view.Scan(KeyRange.From ReadOnlyMemory.Empty)
@@ -46,7 +46,7 @@ let tests =
         [ testCase "a read skips a range of 20,000 records that was just deleted" (fun () ->
               filled (fun store ->
                   apply store [ delete all ]
-                  Expect.isLessThan (passed store) 3_000L "of 20,000"))
+                  Expect.isLessThan (skippedTombstones store) 3_000L "of 20,000"))
 
           testCase "a range delete removes earlier records and no later ones" (fun () ->
               filled (fun store ->
@@ -73,4 +73,4 @@ let tests =
                   store.Flush()
                   Expect.isFalse store.HasManyDeletions "flushed"
                   // The compaction comes by itself, in the background.
-                  Expect.isTrue (SpinWait.SpinUntil((fun () -> passed store < 3_000L), TimeSpan.FromMinutes 1.0)) "compacted")) ]
+                  Expect.isTrue (SpinWait.SpinUntil((fun () -> skippedTombstones store < 3_000L), TimeSpan.FromMinutes 1.0)) "compacted")) ]

@@ -163,7 +163,7 @@ let tests =
                           (read.Found && read.Value.Span.SequenceEqual(ReadOnlySpan value))
                           $"value of a key of {key.Length} bytes"
 
-                  use cursor = store.Latest.Scan(KeyRange.From ReadOnlyMemory.Empty)
+                  use cursor = store.LatestView.Scan(KeyRange.From ReadOnlyMemory.Empty)
 
                   let found =
                       [ while cursor.MoveNext() do
@@ -183,10 +183,10 @@ let tests =
           test "a hundred tables share caches and threads" (fun directory environment ->
               Needs.linux "/proc"
               let handles () = Directory.GetFiles("/proc/self/fd").Length
-              let resident () = use me = Process.GetCurrentProcess() in me.WorkingSet64
+              let resident () = use self = Process.GetCurrentProcess() in self.WorkingSet64
               let handlesBefore, residentBefore, watch = handles (), resident (), Stopwatch.StartNew()
               let stores = [ for number in 1..100 -> Store.openAt $"{directory}-{number}" environment ]
-              let made = watch.Elapsed
+              let createTime = watch.Elapsed
 
               for store in stores do
                   Store.put store "key" "value"
@@ -195,7 +195,7 @@ let tests =
 
               printfn
                   "100 tables made in %.1f s: %.1f handles, %d KiB each"
-                  made.TotalSeconds
+                  createTime.TotalSeconds
                   perTable
                   ((resident () - residentBefore) / 102_400L)
 

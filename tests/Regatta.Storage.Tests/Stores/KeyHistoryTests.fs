@@ -44,11 +44,11 @@ let private command (random: Random) : TableCommand =
     | 6 -> DummyCommand()
     | _ -> PutCommand(bytes (pick random keys), bytes $"v{random.Next 100}", false)
 
-type private Answer() =
+type private ResultReceiver() =
     member val Result: CommandResult = Unchecked.defaultof<_> with get, set
 
-    interface ICommandResults with
-        member answer.Set(_, result) = answer.Result <- result
+    interface ICommandResultSink with
+        member resultReceiver.Set(_, result) = resultReceiver.Result <- result
 
 /// A table whose process ends now and then; what was not flushed is applied again.
 type RestartingTable(directory: string, environment: StorageEnvironment) =
@@ -56,15 +56,15 @@ type RestartingTable(directory: string, environment: StorageEnvironment) =
 
     let opened () =
         let store = TableStore.Open(directory, Store.incarnation, environment)
-        store.KeepHistory true
-        store, TableMachine(store, Guid.Empty)
+        store.SetHistoryEnabled true
+        store, TableStateMachine(store, Guid.Empty)
 
     let mutable store, machine = opened ()
 
-    let replay (answer: Answer | null) =
+    let replay (resultReceiver: ResultReceiver | null) =
         while store.Applied.Index < int64 log.Count do
             let index = store.Applied.Index + 1L
-            let receiver = if index = int64 log.Count then answer else null
+            let receiver = if index = int64 log.Count then resultReceiver else null
             machine.Apply(ReadOnlySpan [| CommittedEntry(index, 1L, ReadOnlyMemory log[int index - 1], receiver) |])
 
     member _.Store = store
@@ -73,9 +73,9 @@ type RestartingTable(directory: string, environment: StorageEnvironment) =
         let writer = EntryWriter()
         writer.Append command
         log.Add(writer.ToPayload().ToArray())
-        let answer = Answer()
-        replay answer
-        answer.Result
+        let resultReceiver = ResultReceiver()
+        replay resultReceiver
+        resultReceiver.Result
 
     member _.Restart(flushes: bool) =
         if flushes then store.Flush()
@@ -88,20 +88,20 @@ type RestartingTable(directory: string, environment: StorageEnvironment) =
     interface IDisposable with
         member _.Dispose() = store.Dispose()
 
-let private same (random: Random) =
+let private checkRandomHistory (random: Random) =
     use scratch = new Scratch()
     use environment = Store.environment StorageOptions.Default
     use leader = new RestartingTable(scratch.Path "leader", environment)
     use follower = new RestartingTable(scratch.Path "follower", environment)
     let contents = Dictionary<int64, _>()
 
-    let note () =
+    let recordContent () =
         use view = leader.Store.OpenView()
         contents[view.Revision] <- Store.content view
 
     for _ in 1..300 do
         leader.Apply(command random) |> ignore
-        note ()
+        recordContent ()
         if random.Next 60 = 0 then leader.Restart(random.Next 2 = 0)
 
         // The follower site gets what it lacks, as the changelog has it.
@@ -121,17 +121,17 @@ let private same (random: Random) =
     for KeyValue(revision, content) in contents do
         for store in [ leader.Store; follower.Store ] do
             if revision > 0L && revision <= store.Revision then
-                use past = nonNull (store.OpenPast revision)
+                use past = nonNull (store.OpenViewAt revision)
                 Expect.equal (Store.content past) content $"revision {revision}"
 
                 for key in keys do
                     let mutable header = RecordHeader()
                     let found = past.TryGetHeader(ReadOnlySpan(Bytes.ofText key), &header)
-                    let wanted = content |> List.tryPick (fun (name, header, _) -> if name = key then Some header else None)
-                    Expect.equal (if found then Some header else None) wanted $"key %A{key} at revision {revision}"
+                    let expected = content |> List.tryPick (fun (name, header, _) -> if name = key then Some header else None)
+                    Expect.equal (if found then Some header else None) expected $"key %A{key} at revision {revision}"
 
 let private isReadable (store: TableStore) revision =
-    match store.OpenPast revision with
+    match store.OpenViewAt revision with
     | null -> false
     | past ->
         past.Dispose()
@@ -144,35 +144,35 @@ let private compacted =
         use scratch = new Scratch()
         use environment = Store.environment StorageOptions.Default
         use table = new RestartingTable(scratch.Path "table", environment)
-        table.Store.PlanCompaction(limits 20_000L)
+        table.Store.UpdateValueSaveCutoff(limits 20_000L)
 
         for number in 1..45_000 do
             table.Apply(PutCommand(bytes $"k{number % 9_000}", bytes (string number), false)) |> ignore
 
             if number % 1000 = 0 then
-                table.Store.PlanCompaction(limits 20_000L)
+                table.Store.UpdateValueSaveCutoff(limits 20_000L)
                 table.Store.CompactChangelog(limits 20_000L) |> ignore
 
         let check () =
             let mutable readable = 0
 
             for revision in 1L..1_000L..45_000L do
-                match table.Store.OpenPast revision with
+                match table.Store.OpenViewAt revision with
                 | null -> ()
                 | past ->
                     use past = past
                     readable <- readable + 1
                     // Each key was written in one of the nine thousand revisions before.
-                    let wanted = [ for number in max 1L (revision - 8_999L) .. revision -> string number ] |> List.sort
+                    let expected = [ for number in max 1L (revision - 8_999L) .. revision -> string number ] |> List.sort
                     let found = [ for _, _, value in Store.content past -> value ] |> List.sort
-                    Expect.equal found wanted $"revision {revision}"
+                    Expect.equal found expected $"revision {revision}"
 
             readable
 
         let before = check ()
         Expect.isGreaterThanOrEqual before 9 "at least the newer half of the changelog"
         table.Restart true
-        table.Store.PlanCompaction(limits 1_000_000L)
+        table.Store.UpdateValueSaveCutoff(limits 1_000_000L)
         Expect.isLessThanOrEqual (check ()) before "nothing comes back")
 
 let private others =
@@ -182,11 +182,11 @@ let private others =
 
           let using' (keeps: bool) body =
               use store = Store.openAt (scratch.Path "table") environment
-              store.KeepHistory keeps
-              body store (TableMachine(store, Guid.Empty))
+              store.SetHistoryEnabled keeps
+              body store (TableStateMachine(store, Guid.Empty))
               store.Flush()
 
-          let put (store: TableStore) (machine: TableMachine) value =
+          let put (store: TableStore) (machine: TableStateMachine) value =
               let writer = EntryWriter()
               writer.Append(PutCommand(bytes "k", bytes value, false))
               machine.Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
@@ -203,7 +203,7 @@ let private others =
           using' true (fun store machine ->
               put store machine "4"
               Expect.isFalse (isReadable store 2L) "the change of revision 3 is missing"
-              use past = nonNull (store.OpenPast 3L)
+              use past = nonNull (store.OpenViewAt 3L)
               Expect.equal [ for _, _, value in Store.content past -> value ] [ "3" ] "since then all are there"))
 
       testCase "the expiry of a lease does not end a later lease with the same id, also after a restart" (fun () ->
@@ -213,7 +213,7 @@ let private others =
 
           let grant () =
               table.Apply(GrantLeaseCommand(7L, 5L)) |> ignore
-              (Seq.exactlyOne (table.Store.ReadLeases false)).Granted
+              (Seq.exactlyOne (table.Store.ReadLeases false)).GrantIndex
 
           let expires granted = table.Apply(RevokeLeaseCommand(7L, 1L, granted)) :? AcceptedResult
           let first = grant ()
@@ -229,7 +229,7 @@ let private others =
           use environment = Store.environment StorageOptions.Default
           use table = new RestartingTable(scratch.Path "table", environment)
           table.Apply(PutCommand(bytes "k", bytes "1", false)) |> ignore
-          use past = nonNull (table.Store.OpenPast 1L)
+          use past = nonNull (table.Store.OpenViewAt 1L)
           let mutable header = RecordHeader()
           Expect.isFalse (past.TryGetHeader(ReadOnlySpan(Array.create (8 <<< 20) 0uy), &header)) "not there") ]
 
@@ -238,6 +238,6 @@ let tests =
         "history of keys"
         (testCase "all revisions can be read as they were, at the leader site and at a follower site" (fun () ->
             for round in 1 .. Scale.pick 2 300 do
-                same (Random(Seed.current + round)))
+                checkRandomHistory (Random(Seed.current + round)))
          :: Tier.medium compacted
          :: others)

@@ -15,9 +15,9 @@ let private load (records: (string * byte array) list) =
     use scratch = new Scratch()
     use environment = Store.environment StorageOptions.Default
 
-    using (new TableLoader(scratch.Path "work", Store.incarnation, environment)) (fun loader ->
+    using (new TableBulkLoader(scratch.Path "work", Store.incarnation, environment)) (fun loader ->
         for page in List.chunkBySize 3 records do
-            loader.Add [ for key, value in page -> LoadedRecord(KeyRecord(utf8 key, RecordHeader(2L, 3L, 1L), value), 0L) ]
+            loader.Add [ for key, value in page -> ImportedRecord(KeyRecord(utf8 key, RecordHeader(2L, 3L, 1L), value), 0L) ]
 
         loader.Complete(3L, SiteEpoch(), scratch.Path "table"))
 

@@ -65,17 +65,17 @@ type private RocksEnvironment(environment: StorageEnvironment, incarnation: Inca
 
         member _.Crash() =
             crashes <- crashes + 1
-            let least = store.Flushed
+            let flushed = store.Flushed
 
             if crashes % 2 = 0 then
                 store.Dispose()
                 store <- openTable ()
             else
                 let copy = scratch.Path "still-open"
-                StillOpen.copy table copy
+                CrashImage.copy table copy
                 replaceBy copy
 
-            Expect.isGreaterThanOrEqual store.Applied.Index least.Index "what was called flushed is there"
+            Expect.isGreaterThanOrEqual store.Applied.Index flushed.Index "what was called flushed is there"
 
         member _.Checkpoint() =
             TableStore.Drop kept

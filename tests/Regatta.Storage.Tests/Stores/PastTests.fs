@@ -23,7 +23,7 @@ let private content (store: TableStore) =
 /// The table at an earlier revision; None: the changelog has lost it.
 let private contentAt (store: TableStore) revision =
     try
-        let past = PastRecords(store, revision, store.Revision)
+        let past = PastRecordReconstructor(store, revision, store.Revision)
 
         while past.Advance 500 do
             ()
@@ -52,7 +52,7 @@ let private command (draw: Random) number : TableCommand =
 let private apply (store: TableStore) (command: TableCommand) =
     let writer = EntryWriter()
     writer.Append command
-    TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
+    TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
 /// Applies the changelog of one store to another, in pages of a random size.
 let private follow (draw: Random) (leader: TableStore) (follower: TableStore) =
@@ -80,16 +80,35 @@ let private breaks =
             Expect.equal store.Break latest "the break after a restart"
 
             for step in 0 .. draw.Next 15 do
-                store.PlanCompaction limits
+                store.UpdateValueSaveCutoff limits
 
                 if states.Count = 1 || draw.Next 10 = 0 then
-                    let jump = BreakCommand(store.Revision + 1000L, SiteEpoch(), Store.incarnation, After = latest.Revision)
-                    latest <- HistoryBreak(jump.Revision, store.Revision, latest.Revision)
-                    apply store jump
-                    apply store (BreakCommand(jump.Revision + 5L, SiteEpoch(), Store.incarnation, After = jump.After))
-                    Expect.equal (store.Revision, store.Compacted) (jump.Revision, jump.Revision) "a second proposer changes nothing"
-                    Expect.isNone (contentAt store (jump.Revision - 1L)) "a skipped revision"
-                    Expect.equal (store.ReadChain(latest.Previous + 1L).Chain) store.Applied.Chain "has the hash of the break"
+                    let historyBreak =
+                        BreakCommand(store.Revision + 1000L, SiteEpoch(), Store.incarnation, PreviousBreakRevision = latest.Revision)
+
+                    latest <- HistoryBreak(historyBreak.Revision, store.Revision, latest.Revision)
+                    apply store historyBreak
+
+                    apply
+                        store
+                        (BreakCommand(
+                            historyBreak.Revision + 5L,
+                            SiteEpoch(),
+                            Store.incarnation,
+                            PreviousBreakRevision = historyBreak.PreviousBreakRevision
+                        ))
+
+                    Expect.equal
+                        (store.Revision, store.CompactRevision)
+                        (historyBreak.Revision, historyBreak.Revision)
+                        "a second proposer changes nothing"
+
+                    Expect.isNone (contentAt store (historyBreak.Revision - 1L)) "a skipped revision"
+
+                    Expect.equal
+                        (store.ReadChainHash(latest.RevisionBeforeBreak + 1L).Chain)
+                        store.Applied.Chain
+                        "has the hash of the break"
                 else
                     apply store (command draw step)
 
@@ -116,10 +135,10 @@ let tests =
               use scratch = new Scratch()
               use environment = Store.environment StorageOptions.Default
               use store = TableStore.Open(scratch.Path "table", Store.incarnation, environment)
-              let machine = TableMachine(store, Guid.Empty)
+              let machine = TableStateMachine(store, Guid.Empty)
               let draw = Random Seed.current
               let limits = ChangelogLimits(60L, Nullable(), Nullable())
-              store.PlanCompaction limits
+              store.UpdateValueSaveCutoff limits
               let states = Dictionary<int64, _>()
               states[0L] <- content store
               let mutable lost = 0
@@ -130,17 +149,17 @@ let tests =
                   writer.Append(command draw number)
                   machine.Apply(ReadOnlySpan [| CommittedEntry(number, 1L, writer.ToPayload(), null) |])
                   states[store.Revision] <- content store
-                  store.PlanCompaction limits
+                  store.UpdateValueSaveCutoff limits
                   store.CompactChangelog limits |> ignore
-                  let back = int64 (draw.Next 80)
-                  let revision = max 0L (store.Revision - back)
+                  let distance = int64 (draw.Next 80)
+                  let revision = max 0L (store.Revision - distance)
 
                   match contentAt store revision with
                   | Some found ->
                       Expect.equal found states[revision] $"revision {revision}, seen from {number} (seed {Seed.current})"
-                      if back > 30L then older <- older + 1
+                      if distance > 30L then older <- older + 1
                   | None ->
-                      Expect.isGreaterThan back 29L $"revision {revision} is not to be lost at {number} (seed {Seed.current})"
+                      Expect.isGreaterThan distance 29L $"revision {revision} is not to be lost at {number} (seed {Seed.current})"
                       lost <- lost + 1
 
               Expect.isGreaterThan (min lost older) 10 "revisions that were lost, and older ones that were not") ]

@@ -14,7 +14,7 @@ let private key, value = Secrets.create "key", Secrets.create "value"
 let private bytes (text: string) = ReadOnlyMemory(Bytes.ofText text)
 let private put (table: RestartingTable) key value = table.Apply(PutCommand(bytes key, bytes value, false)) |> ignore
 let private delete (table: RestartingTable) = table.Apply(DeleteRangeCommand(KeyRange.Single(bytes key), false, false)) |> ignore
-let private traces (store: TableStore) = [ key; value ] |> List.collect (fun secret -> Secrets.filesWith secret store.Directory)
+let private findSecrets (store: TableStore) = [ key; value ] |> List.collect (fun secret -> Secrets.filesWith secret store.Directory)
 
 let private tryPurge (store: TableStore) through =
     store.DeleteHistory(through, CancellationToken.None)
@@ -23,7 +23,7 @@ let private tryPurge (store: TableStore) through =
 /// RocksDB deletes former files in the background.
 let private purge (store: TableStore) through =
     Expect.isTrue (SpinWait.SpinUntil((fun () -> tryPurge store through), TimeSpan.FromSeconds 30.)) "the purge ends"
-    Expect.isEmpty (traces store) "files with the secret"
+    Expect.isEmpty (findSecrets store) "files with the secret"
 
 /// The table is at revision 2, and has the secret in a file of the last level.
 let private withSecret name (body: RestartingTable -> unit) =
@@ -42,17 +42,22 @@ let tests =
     testList
         "purge"
         [ withSecret "a purge removes a deleted key, its value and the saved copy, and keeps later history" (fun table ->
-              table.Store.PlanCompaction(ChangelogLimits(1L, Nullable(), Nullable()))
+              table.Store.UpdateValueSaveCutoff(ChangelogLimits(1L, Nullable(), Nullable()))
               delete table
               put table "later" "2"
               purge table.Store 3L
-              table.Store.NoteSkipped(7L, ReplicatedBatch(table.Store.Applied.Incarnation, 0L, Collections.Immutable.ImmutableArray.Empty))
+
+              table.Store.RecordSkippedBatch(
+                  7L,
+                  ReplicatedBatch(table.Store.Applied.Incarnation, 0L, Collections.Immutable.ImmutableArray.Empty)
+              )
+
               Expect.isFalse (table.Store.TryMarkPurged(3L, 6L)) "marked while the log has a duplicate"
               Expect.isTrue (table.Store.TryMarkPurged(3L, 7L)) "marked"
               table.Restart false
               Expect.equal (table.Store.PurgedThrough, table.Store.OldestRevision) (Nullable 3L, 4L) "after a restart"
               Expect.equal (Store.tryGet table.Store "kept") (Some "1") "a current value"
-              Expect.isNull (table.Store.OpenPast 2L) "a view of a purged revision")
+              Expect.isNull (table.Store.OpenViewAt 2L) "a view of a purged revision")
 
           withSecret "a flipped bit in the record of a purge does not claim a later revision" (fun table ->
               delete table
@@ -71,7 +76,7 @@ let tests =
               Store.compact table.Store
               view.Dispose()
               purge table.Store 3L
-              use current = nonNull (table.Store.OpenPast 3L)
+              use current = nonNull (table.Store.OpenViewAt 3L)
               Expect.hasLength (Store.content current) 1 "keys at the current revision")
 
           withSecret "a purge waits for a cursor that holds former files" (fun table ->
@@ -91,5 +96,5 @@ let tests =
               Expect.throwsT<OperationCanceledException> (fun () -> table.Store.TryRewriteFiles(CancellationToken true) |> ignore) ""
               table.Restart false
               Expect.isFalse table.Store.PurgedThrough.HasValue "marked"
-              Expect.isNonEmpty (traces table.Store) "files with the secret"
+              Expect.isNonEmpty (findSecrets table.Store) "files with the secret"
               purge table.Store 3L) ]

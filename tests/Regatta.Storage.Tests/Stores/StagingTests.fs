@@ -12,15 +12,15 @@ open Regatta.Storage.Formats
 open Regatta.Storage.Rocks
 open Regatta.Storage.Stores
 
-let private staging = Staging(0, 64L, 0L)
+let private staging = StagedRevisionScheme(0, 64L, 0L)
 
 let private release (store: TableStore) (records: (int64 * string) list) =
     let hidden = [ for id, value in records -> HiddenRecord(id, ReadOnlyMemory(Bytes.ofText value)) ].ToImmutableArray()
     let writer = EntryWriter()
-    writer.Append(ReleaseCommand(Store.incarnation, store.Revision, staging.After store.Revision, staging, Records = hidden))
-    TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
+    writer.Append(ReleaseCommand(Store.incarnation, store.Revision, staging.NextRevision store.Revision, staging, HiddenRecords = hidden))
+    TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
-let private hidden (view: ITableView) = [ for id in 0L .. 2L -> Bytes.toText (view.GetHidden id) ]
+let private hidden (view: ITableView) = [ for id in 0L .. 2L -> Bytes.toText (view.GetHiddenRecord id) ]
 
 /// Runs `prepare`, and then `check` on the reopened store.
 let private acrossRestart name (prepare: TableStore -> unit) (check: TableStore -> unit) =

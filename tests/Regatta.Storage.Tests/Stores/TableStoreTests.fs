@@ -81,9 +81,9 @@ let tests =
                       Store.apply store [ for added in 1L .. 5L -> [ Store.Put(key (first + added), Array.zeroCreate 100) ] ]
 
                   let copy = scratch.Path $"killed-{kill}"
-                  StillOpen.copy store.Directory copy
+                  CrashImage.copy store.Directory copy
                   use left = Store.openAt copy environment
-                  let found = Store.content left.Latest |> List.map (fun (key, _, _) -> key)
+                  let found = Store.content left.LatestView |> List.map (fun (key, _, _) -> key)
                   Expect.equal found [ for revision in 1L .. left.Revision -> key revision ] $"keys at revision {left.Revision}"
                   Expect.equal left.Applied.Index (left.Revision / 5L) "whole steps"
                   onDisk <- onDisk.Add left.Revision
@@ -96,7 +96,7 @@ let tests =
               use view = store.OpenView()
               Store.apply store [ [ Store.Put("a", "2"B); Store.Put("b", "2"B) ] ]
               Expect.equal (view.Revision, Store.content view |> List.map (fun (k, _, v) -> k, v)) (1L, [ "a", "1" ]) "view"
-              Expect.equal (Store.content store.Latest |> List.map (fun (k, _, v) -> k, v)) [ "a", "2"; "b", "2" ] "latest")
+              Expect.equal (Store.content store.LatestView |> List.map (fun (k, _, v) -> k, v)) [ "a", "2"; "b", "2" ] "latest")
 
           test "a view can be read after its store was closed and its directory deleted" (fun directory environment ->
               Needs.unix "deleting a directory with open files"
@@ -123,8 +123,8 @@ let tests =
               let view = store.OpenView()
               store.Dispose()
 
-              let refuses who =
-                  let refused what (call: unit -> unit) = Expect.throwsT<TableClosedException> call $"%s{what}, %s{who}"
+              let refuses subject =
+                  let refused what (call: unit -> unit) = Expect.throwsT<TableClosedException> call $"%s{what}, %s{subject}"
                   refused "no view" (fun () -> store.OpenView() |> ignore)
                   refused "no read" (fun () -> store.Get("a"B.AsSpan(), true) |> ignore)
                   refused "no batch" (fun () -> store.NewBatch() |> ignore)
@@ -146,11 +146,11 @@ let tests =
 
           test "a checkpoint created during writes has the reported state" (fun directory environment ->
               use store = Store.openAt directory environment
-              use ending = new CancellationTokenSource()
+              use cancellation = new CancellationTokenSource()
 
               let writing =
                   Task.Run(fun () ->
-                      while not ending.IsCancellationRequested do
+                      while not cancellation.IsCancellationRequested do
                           Store.put store "a" (string store.Revision))
 
               for number in 1..10 do
@@ -159,7 +159,7 @@ let tests =
                   use opened = Store.openAt copy environment
                   Expect.equal opened.Applied (TableStore.ReadFlushed copy) "the state in the files, and the one that is written down"
 
-              ending.Cancel()
+              cancellation.Cancel()
               writing.GetAwaiter().GetResult())
 
           test "disk space of deleted keys is released on request" (fun directory environment ->

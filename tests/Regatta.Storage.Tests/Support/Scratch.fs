@@ -32,7 +32,7 @@ module Failing =
             e.Message)
 
 /// What the disk holds of an open store at one moment: what a kill would leave.
-module StillOpen =
+module CrashImage =
     let private listing directory = [ for file in Directory.GetFiles directory |> Array.sort -> file, FileInfo(file).Length ]
 
     let private copied source target =
@@ -80,7 +80,7 @@ module Store =
                 | Put(key, value) ->
                     let key = ReadOnlySpan(Bytes.ofText key)
                     let mutable header = RecordHeader()
-                    let found = store.Latest.TryGetHeader(key, &header)
+                    let found = store.LatestView.TryGetHeader(key, &header)
 
                     let next =
                         if found then
@@ -101,7 +101,7 @@ module Store =
     /// Moves all files of all families to the last level, and waits for it.
     let compact (store: TableStore) =
         for family in [ Family.Data; Family.Changelog; Family.Meta ] do
-            Native.rocksdb_compact_range_cf (store.Database.DangerousGetHandle(), store.Database.Handle family, 0n, 0un, 0n, 0un)
+            Native.rocksdb_compact_range_cf (store.Database.DangerousGetHandle(), store.Database.FamilyHandle family, 0n, 0un, 0n, 0un)
 
     let put store key (value: string) = apply store [ [ Put(key, Bytes.ofText value) ] ]
 

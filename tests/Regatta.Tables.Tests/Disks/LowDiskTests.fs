@@ -15,18 +15,18 @@ open Regatta.Tables.Tests.GroupRuns
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.HostedSite
 
-let private puts key = TxnOp.Put(bytes key, bytes "v", false) :> TxnOp
-let private deletes key = TxnOp.DeleteRange(KeyRange.Single(bytes key), false, false) :> TxnOp
+let private putOp key = TxnOp.Put(bytes key, bytes "v", false) :> TxnOp
+let private deleteOp key = TxnOp.DeleteRange(KeyRange.Single(bytes key), false, false) :> TxnOp
 
 let private txn (success: TxnOp list) (failure: TxnOp list) =
     TxnCommand(ImmutableArray<Compare>.Empty, ImmutableArray.CreateRange success, ImmutableArray.CreateRange failure) :> TableCommand
 
 let private delete key = DeleteRangeCommand(KeyRange.Single(bytes key), false, false) :> TableCommand
 
-let private proposed (group: ITableGroup) command = soonResult (group.ProposeAsync(command, CancellationToken.None).AsTask())
+let private proposed (group: ITableGroup) command = awaitResult (group.ProposeAsync(command, CancellationToken.None).AsTask())
 
 /// A mark below which the disk of this machine is, and not so far that nothing would be left.
-let private aboveFree directory = 2L * FreeSpace.BytesAvailable directory
+let private markAboveFreeSpace directory = 2L * FreeSpace.BytesAvailable directory
 
 /// The reason of the first put that is refused for want of space.
 let rec private untilRefused (group: ITableGroup) =
@@ -53,15 +53,15 @@ let tests =
                       let! _ = put group key "1"
                       ()
 
-                  run.Free <- 999L
+                  run.FreeBytes <- 999L
 
-                  for command in [ delete "a"; txn [ deletes "b" ] []; txn [] [ deletes "x" ] ] do
+                  for command in [ delete "a"; txn [ deleteOp "b" ] []; txn [] [ deleteOp "x" ] ] do
                       let! outcome = proposed group command
                       Expect.equal outcome.Failure GroupFailure.None $"{command}: {outcome.Reason}"
 
                   Expect.equal [ for key in [ "a"; "b"; "c" ] -> (get group key).IsSome ] [ false; false; true ] "deleted"
 
-                  for command in [ txn [ deletes "c"; puts "d" ] []; txn [] [ puts "d" ] ] do
+                  for command in [ txn [ deleteOp "c"; putOp "d" ] []; txn [] [ putOp "d" ] ] do
                       let! outcome = proposed group command
                       Expect.equal outcome.Failure GroupFailure.DiskFull $"{command}"
               }
@@ -74,13 +74,13 @@ let tests =
                   let! group = run.Start()
 
                   let replicated () =
-                      let puts = PutCommand(bytes "a", bytes "1", false) :> TableCommand
-                      ReplicatedBatch(incarnation, group.Reader.Revision, ImmutableArray.CreateRange [ puts ])
+                      let putOp = PutCommand(bytes "a", bytes "1", false) :> TableCommand
+                      ReplicatedBatch(incarnation, group.Reader.Revision, ImmutableArray.CreateRange [ putOp ])
 
-                  run.Free <- 999L
+                  run.FreeBytes <- 999L
                   let! outcome = proposed group (replicated ())
                   Expect.equal outcome.Failure GroupFailure.None "the deletes that make room may come after them"
-                  run.Free <- 249L
+                  run.FreeBytes <- 249L
                   let! outcome = proposed group (replicated ())
                   Expect.equal outcome.Failure GroupFailure.DiskFull "what is left is for flushes and compactions"
               }
@@ -89,13 +89,13 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  let mark = aboveFree directory.Path
+                  let mark = markAboveFreeSpace directory.Path
                   use site = new HostedSite(directory.Path, LowWaterBytes = (fun id -> if id = 1L then mark else 0L))
                   do! site.Start 7L
-                  let! _ = soonResult (site.Group(1L, 7L).MoveLeaderAsync(1L, CancellationToken.None).AsTask())
+                  let! _ = awaitResult (site.Group(1L, 7L).MoveLeaderAsync(1L, CancellationToken.None).AsTask())
                   let! revision = put (site.Group(1L, 7L)) "a" "1"
                   Expect.equal revision 1L "written through the node that is low"
-                  let! leader = site.Leader(7L, [ 2L; 3L ])
+                  let! leader = site.WaitForLeader(7L, [ 2L; 3L ])
                   Expect.notEqual leader 1L "another node leads"
                   let! revision = put (site.Group(1L, 7L)) "a" "2"
                   Expect.equal revision 2L "and writes go on"
@@ -105,13 +105,13 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  let mark = aboveFree directory.Path
+                  let mark = markAboveFreeSpace directory.Path
                   use site = new HostedSite(directory.Path, LowWaterBytes = (fun id -> if id = 1L then 0L else mark))
                   do! site.Start 7L
-                  let! _ = soonResult (site.Group(1L, 7L).MoveLeaderAsync(1L, CancellationToken.None).AsTask())
+                  let! _ = awaitResult (site.Group(1L, 7L).MoveLeaderAsync(1L, CancellationToken.None).AsTask())
                   let group = site.Group(1L, 7L)
                   // The leader must first receive the other nodes' disk levels.
-                  let! refused = soonResult (untilRefused group)
+                  let! refused = awaitResult (untilRefused group)
                   Expect.stringContains refused "node 2" "which nodes are low"
                   Expect.stringContains refused "node 3" "which nodes are low"
                   let! outcome = proposed group (delete "a")

@@ -12,7 +12,7 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.FakePeers
 
 let private mib = 1L <<< 20
-let private mark = 256L * mib
+let private lowWaterBytes = 256L * mib
 
 /// What is free at each level.
 let private freeAt level =
@@ -21,16 +21,16 @@ let private freeAt level =
     | DiskLevel.Low -> 100L * mib
     | _ -> 10L * mib
 
-type private Other =
+type private PeerDisk =
     | Tells of DiskLevel
     /// Connected, and has not reported yet.
     | Silent
     | Gone
 
 /// Node 1 among three.
-type private ThreeDisks(own: DiskLevel, others: Other list) =
+type private ThreeDisks(localLevel: DiskLevel, others: PeerDisk list) =
     let time = FakeTimeProvider()
-    let monitor = DiskSpaceMonitor(mark, (fun () -> freeAt own))
+    let monitor = DiskSpaceMonitor(lowWaterBytes, (fun () -> freeAt localLevel))
 
     let peer (id: int64) =
         { new IPeer with
@@ -40,17 +40,17 @@ type private ThreeDisks(own: DiskLevel, others: Other list) =
             member _.TimeSinceLastMessage = TimeSpan.Zero
             member _.CallAsync(_, _, _, token) = never token }
 
-    let disks = SiteDisks(SiteMembers(1L, [ 1L; 2L; 3L ], (fun id -> peer id)), monitor, time)
+    let disks = SiteDiskTracker(SiteMembers(1L, [ 1L; 2L; 3L ], (fun id -> peer id)), monitor, time)
 
     do
-        monitor.Measure() |> ignore
+        monitor.RefreshLevel() |> ignore
 
         others
         |> List.iteri (fun index other ->
             match other with
             | Tells level ->
-                let message = PeerMessages.Numbers(ReadOnlySpan [| int64 level; freeAt level |])
-                disks.Receive(int64 index + 2L, message) |> ignore
+                let message = PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| int64 level; freeAt level |])
+                disks.HandlePeerReport(int64 index + 2L, message) |> ignore
             | _ -> ())
 
     member _.Disks = disks
@@ -86,23 +86,23 @@ let tests =
                     274L, DiskLevel.Full
                     275L, DiskLevel.Low ] do
                   free.Value <- bytes
-                  monitor.Measure() |> ignore
+                  monitor.RefreshLevel() |> ignore
                   Expect.equal monitor.Level level $"with {bytes} free"
 
           testCase "puts need a majority above the low-water mark, deletes one with a reserve, and a low node yields to others"
           <| fun () ->
-              for own, others, taken, yields in cases do
-                  let site = ThreeDisks(own, others)
-                  let takes usesReserve = isNull (site.Disks.Shortage usesReserve)
-                  Expect.equal (takes false, takes true) taken $"puts and deletes with {own}, %A{others}"
-                  Expect.equal site.Disks.ShouldYield yields $"whether another one is to lead with {own}, %A{others}"
+              for localLevel, others, accepted, shouldYield in cases do
+                  let site = ThreeDisks(localLevel, others)
+                  let accepts usesReserve = isNull (site.Disks.DescribeShortage usesReserve)
+                  Expect.equal (accepts false, accepts true) accepted $"puts and deletes with {localLevel}, %A{others}"
+                  Expect.equal site.Disks.ShouldYieldLeadership shouldYield $"whether another one is to lead with {localLevel}, %A{others}"
 
           testCase "the reason of a refusal names the nodes, their free space and the mark"
           <| fun () ->
               let site = ThreeDisks(DiskLevel.Normal, [ Tells DiskLevel.Low; Tells DiskLevel.Low ])
 
               Expect.equal
-                  (nonNull (site.Disks.Shortage false))
+                  (nonNull (site.Disks.DescribeShortage false))
                   "node 2 (100 MiB free) and node 3 (100 MiB free) are below disk.low-water-bytes (256 MiB)"
                   "the clause"
 
@@ -110,20 +110,20 @@ let tests =
           <| fun () ->
               let site = ThreeDisks(DiskLevel.Low, [ Tells DiskLevel.Normal; Tells DiskLevel.Normal ])
               site.Time.Advance(TimeSpan.FromSeconds 9.)
-              Expect.isTrue site.Disks.ShouldYield "still"
+              Expect.isTrue site.Disks.ShouldYieldLeadership "still"
               site.Time.Advance(TimeSpan.FromSeconds 1.)
-              Expect.isFalse site.Disks.ShouldYield "nobody is known to have more"
+              Expect.isFalse site.Disks.ShouldYieldLeadership "nobody is known to have more"
 
           testCase "a node with a low disk lets others become candidates first, but only for a limited time"
           <| fun () ->
               let site = ThreeDisks(DiskLevel.Low, [ Tells DiskLevel.Normal; Tells DiskLevel.Normal ])
               let options = GroupOptions()
-              let delay = CandidacyDelay(site.Disks, options, site.Time)
+              let delay = LowDiskElectionDelay(site.Disks, options, site.Time)
               let tries = ResizeArray()
 
               for _ in 1..5 do
-                  tries.Add(delay.Applies())
+                  tries.Add(delay.ShouldDefer())
                   site.Time.Advance options.ElectionTimeout
 
               Expect.sequenceEqual tries [ true; true; true; true; true ] "for 4.5 s"
-              Expect.isFalse (delay.Applies()) "then it stands: it may be the only one that has all entries" ]
+              Expect.isFalse (delay.ShouldDefer()) "then it stands: it may be the only one that has all entries" ]

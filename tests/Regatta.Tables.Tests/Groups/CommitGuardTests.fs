@@ -19,50 +19,50 @@ let private megabyte = String('x', 1_200_000)
 
 let private signal () = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
-/// A member that is not there until `isBack`; then it takes three messages, and hangs at the next one.
-let private laggard (isBack: unit -> bool) (took: unit -> unit) (stuck: TaskCompletionSource) =
-    let mutable taken = 0
+/// A member that is not there until `isReachable`; then it takes three messages, and hangs at the next one.
+let private laggingPeer (isReachable: unit -> bool) (took: unit -> unit) (stuck: TaskCompletionSource) =
+    let mutable acceptedCount = 0
 
-    { willing with
+    { acceptingPeer with
         Append =
             fun request ->
-                if not (isBack ()) then
-                    gone 4L
-                elif taken = 3 then
+                if not (isReachable ()) then
+                    unavailable 4L
+                elif acceptedCount = 3 then
                     stuck.TrySetResult() |> ignore
                     hangs
                 else
-                    taken <- taken + 1
+                    acceptedCount <- acceptedCount + 1
                     took ()
-                    accepts request }
+                    acceptAll request }
 
 /// Members 2 and 3 have all entries and member 4 only the first one when another entry is written. Node 1 and member 2 have the new entry,
 /// member 4 answers to a truncated batch, and the others have not answered at that time. Then they stop.
-let private behind (fake: GroupWithFakePeers) (count: int) =
+let private withLaggingMember (fake: GroupWithFakePeers) (count: int) =
     task {
-        let unheard = [ 5L .. int64 count ]
-        let playDead = { willing with Append = (fun _ -> gone 0L) }
+        let silentIds = [ 5L .. int64 count ]
+        let playDead = { acceptingPeer with Append = (fun _ -> unavailable 0L) }
 
-        for other in 4L :: unheard do
-            fake.Plays(other, playDead)
+        for other in 4L :: silentIds do
+            fake.SetPeer(other, playDead)
 
         for number in 1..12 do
             let! _ = put fake.Group $"key{number}" megabyte
             ()
 
-        let committed = fake.Group.Entries.Commit
+        let committed = fake.Group.Log.CommitIndex
         let stuck, released = signal (), signal ()
 
         let absent =
-            { willing with
+            { acceptingPeer with
                 Append =
                     fun request ->
-                        if last request <= committed then
-                            accepts request
+                        if lastIndex request <= committed then
+                            acceptAll request
                         else
                             task {
                                 do! released.Task
-                                return! gone 0L
+                                return! unavailable 0L
                             } }
 
         // Late enough that the answer has been counted: earlier, nothing would go wrong without the guard either.
@@ -73,17 +73,17 @@ let private behind (fake: GroupWithFakePeers) (count: int) =
             }
             |> ignore
 
-        fake.Plays(3L, absent)
+        fake.SetPeer(3L, absent)
 
-        for other in unheard do
-            fake.Plays(other, absent)
+        for other in silentIds do
+            fake.SetPeer(other, absent)
 
         // Each of the first three messages is truncated, so four are needed.
-        fake.Plays(4L, laggard (fun () -> fake.Group.Entries.Last > committed) release stuck)
+        fake.SetPeer(4L, laggingPeer (fun () -> fake.Group.Log.LastIndex > committed) release stuck)
 
         let write = fake.Group.ProposeAsync(PutCommand(bytes "key", bytes "value", false), CancellationToken.None).AsTask()
 
-        do! soon stuck.Task
+        do! await stuck.Task
         return committed, write
     }
 
@@ -95,12 +95,12 @@ let private median =
               <| fun () ->
                   task {
                       use directory = new TemporaryDirectory()
-                      use fake = new GroupWithFakePeers(directory.Path, count, untimed)
+                      use fake = new GroupWithFakePeers(directory.Path, count, noTimerOptions)
                       do! fake.Start()
-                      do! fake.Leads()
-                      let! committed, write = behind fake count
+                      do! fake.BecomeLeader()
+                      let! committed, write = withLaggingMember fake count
                       // It gets another request, so the broadcast that it has answered is complete.
-                      Expect.equal fake.Group.Entries.Commit committed "the last write is on two nodes and nowhere else"
+                      Expect.equal fake.Group.Log.CommitIndex committed "the last write is on two nodes and nowhere else"
                       Expect.isFalse write.IsCompleted "and not acknowledged"
                   } ]
 
@@ -111,40 +111,40 @@ let private ownTerm =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Path, 3, untimed)
+                  use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   let payload = Array.zeroCreate<byte> 1_200_000
-                  do! fake.Wrote(1L, [ for _ in 1..9 -> payload ])
+                  do! fake.SeedLog(1L, [ for _ in 1..9 -> payload ])
                   do! fake.Start()
                   let stuck = signal ()
-                  let mutable taken = 0
+                  let mutable acceptedCount = 0
 
                   // Empty at first. DotNext's follower says of every batch that it holds an entry of the leader's term, once that was so.
                   let empty =
-                      { willing with
+                      { acceptingPeer with
                           Append =
                               fun request ->
-                                  if taken = 0 && request.PreviousIndex > 0L then
+                                  if acceptedCount = 0 && request.PreviousIndex > 0L then
                                       Task.FromResult(AppendReply(request.Term, HeartbeatResult.Rejected, 0L))
-                                  elif taken = 2 then
+                                  elif acceptedCount = 2 then
                                       stuck.TrySetResult() |> ignore
                                       hangs
                                   else
-                                      taken <- taken + 1
-                                      accepts request }
+                                      acceptedCount <- acceptedCount + 1
+                                      acceptAll request }
 
-                  fake.Plays(2L, empty)
-                  fake.Plays(3L, { willing with Append = (fun _ -> gone 3L) })
-                  let! _ = fake.Hears(2L, PeerMethod.Campaign, [||])
-                  do! soon stuck.Task
+                  fake.SetPeer(2L, empty)
+                  fake.SetPeer(3L, { acceptingPeer with Append = (fun _ -> unavailable 3L) })
+                  let! _ = fake.Receive(2L, PeerMethod.Campaign, [||])
+                  do! await stuck.Task
                   Expect.isGreaterThan fake.Group.Term 1L "it leads in another term"
-                  Expect.equal fake.Group.Entries.Commit 0L "another leader may still replace them (figure 8 of the Raft paper)"
+                  Expect.equal fake.Group.Log.CommitIndex 0L "another leader may still replace them (figure 8 of the Raft paper)"
               }
 
           taskCase "are reported as entries of the leader's term by DotNext's follower, so that answer is not used"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Path, 3, untimed)
+                  use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.Start()
                   let! first = fake.Append(2L, 1L, (0L, 0L), 0L, [ 1L, [| 1uy |] ])
                   Expect.equal first.Result HeartbeatResult.ReplicatedWithLeaderTerm "rightly"
@@ -163,15 +163,15 @@ let private staleTail =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Path, 3, untimed)
+                  use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
                   do! fake.Start()
                   let nothing: byte array = [||]
                   let! _ = fake.Append(2L, 1L, (0L, 0L), 0L, [ for _ in 1..3 -> 1L, nothing ])
                   // The next leader has other second and third entries.
                   let! _ = fake.Append(3L, 2L, (1L, 1L), 3L, [])
-                  Expect.equal (fake.Group.Entries.Commit, fake.Group.Entries.Last) (1L, 3L) "DotNext sees to it"
+                  Expect.equal (fake.Group.Log.CommitIndex, fake.Group.Log.LastIndex) (1L, 3L) "DotNext sees to it"
                   let! _ = fake.Append(3L, 2L, (1L, 1L), 3L, [ 2L, nothing; 2L, nothing ])
-                  Expect.equal (fake.Group.Entries.Commit, fake.Group.Entries.Last) (3L, 3L) "and to the rest, when it is there"
+                  Expect.equal (fake.Group.Log.CommitIndex, fake.Group.Log.LastIndex) (3L, 3L) "and to the rest, when it is there"
               } ]
 
 let tests = testList "Commit" [ median; ownTerm; staleTail ]

@@ -16,7 +16,7 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.FakePeers
 
 /// A member that answers nothing, and of which nothing was heard for so long.
-let private member3 (silence: TimeSpan) (time: TimeProvider) =
+let private silentMember (silence: TimeSpan) (time: TimeProvider) =
     let peer =
         { new IPeer with
             member _.NodeId = 3L
@@ -26,11 +26,14 @@ let private member3 (silence: TimeSpan) (time: TimeProvider) =
             member _.CallAsync(_, _, _, token) = never token }
 
     let options = GroupOptions()
-    let nobody = Func<GroupMember | null>(fun () -> null)
-    let context = MemberContext(Unchecked.defaultof<GroupLog>, 3, nobody, (fun () -> false), (fun () -> ()), options, time)
-    new GroupMember(7L, 3L, peer, context) :> IRaftClusterMember, options
+    let noMember = Func<GroupMemberProxy | null>(fun () -> null)
 
-let private preVote (asked: IRaftClusterMember) = asked.PreVoteAsync(1L, 1L, 1L, CancellationToken.None)
+    let context =
+        MemberContext(Unchecked.defaultof<DotNextLogAdapter>, 3, noMember, (fun () -> false), (fun () -> ()), options, time)
+
+    new GroupMemberProxy(7L, 3L, peer, context) :> IRaftClusterMember, options
+
+let private preVote (target: IRaftClusterMember) = target.PreVoteAsync(1L, 1L, 1L, CancellationToken.None)
 
 let tests =
     testList
@@ -40,7 +43,7 @@ let tests =
               task {
                   use directory = new TemporaryDirectory()
 
-                  let patient =
+                  let longTimeouts =
                       GroupOptions(
                           Engine = DotNextEngine.Instance,
                           ElectionTimeout = TimeSpan.FromMilliseconds 100.,
@@ -48,26 +51,26 @@ let tests =
                           HeartbeatInterval = TimeSpan.FromMilliseconds 20.
                       )
 
-                  use fake = new GroupWithFakePeers(directory.Path, 3, patient)
-                  let unwilling = { willing with Vote = (fun _ -> Task.FromResult false) }
-                  fake.Plays(2L, unwilling)
-                  fake.Plays(3L, unwilling)
+                  use fake = new GroupWithFakePeers(directory.Path, 3, longTimeouts)
+                  let denyingPeer = { acceptingPeer with Vote = (fun _ -> Task.FromResult false) }
+                  fake.SetPeer(2L, denyingPeer)
+                  fake.SetPeer(3L, denyingPeer)
                   do! fake.Start()
                   let! _ = fake.Append(3L, 1L, (0L, 0L), 0L, [])
                   let question = VoteRequest(2L, 5L, 1L, false)
                   let mutable granted = false
 
-                  let asks =
+                  let preVoteLoop =
                       task {
                           while not granted do
-                              let! reply = fake.Hears(2L, PeerMethod.PreVote, RaftMessages.Encode &question)
+                              let! reply = fake.Receive(2L, PeerMethod.PreVote, RaftMessages.Encode &question)
                               let struct (_, answer) = RaftMessages.DecodeVoteReply reply
                               granted <- answer = int64 PreVoteResult.Accepted
                       }
 
                   // Two of three members would have drawn more than that.
-                  do! asks.WaitAsync(TimeSpan.FromSeconds 20.)
-                  let! reply = fake.Hears(2L, PeerMethod.Vote, RaftMessages.Encode &question)
+                  do! preVoteLoop.WaitAsync(TimeSpan.FromSeconds 20.)
+                  let! reply = fake.Receive(2L, PeerMethod.Vote, RaftMessages.Encode &question)
                   let struct (_, vote) = RaftMessages.DecodeVoteReply reply
                   Expect.equal vote 1L "the vote itself, too"
               }
@@ -76,24 +79,24 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let silent, options = member3 (TimeSpan.FromSeconds 1.) time
-                  let asked = preVote silent
+                  let silent, options = silentMember (TimeSpan.FromSeconds 1.) time
+                  let request = preVote silent
                   time.Advance options.HeartbeatInterval
-                  let! failed = Task.WhenAny(asked, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
-                  Expect.equal failed asked "its time is over"
-                  Expect.throwsT<MemberUnavailableException> (fun () -> asked.GetAwaiter().GetResult() |> ignore) "it counts as not there"
+                  let! failed = Task.WhenAny(request, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
+                  Expect.equal failed request "its time is over"
+                  Expect.throwsT<MemberUnavailableException> (fun () -> request.GetAwaiter().GetResult() |> ignore) "it counts as not there"
               }
 
           taskCase "a candidate waits as long as a vote may take for a member that was active recently"
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let slow, options = member3 TimeSpan.Zero time
-                  let asked = preVote slow
+                  let slow, options = silentMember TimeSpan.Zero time
+                  let request = preVote slow
                   time.Advance(options.VoteTimeout - TimeSpan.FromMilliseconds 1.)
-                  Expect.isFalse asked.IsCompleted "it may be about to sync its vote"
+                  Expect.isFalse request.IsCompleted "it may be about to sync its vote"
                   time.Advance(TimeSpan.FromMilliseconds 1.)
-                  let! failed = Task.WhenAny(asked, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
-                  Expect.equal failed asked "its time is over"
-                  Expect.throwsT<MemberUnavailableException> (fun () -> asked.GetAwaiter().GetResult() |> ignore) "it counts as not there"
+                  let! failed = Task.WhenAny(request, Task.Delay(TimeSpan.FromMinutes 1., TimeProvider.System))
+                  Expect.equal failed request "its time is over"
+                  Expect.throwsT<MemberUnavailableException> (fun () -> request.GetAwaiter().GetResult() |> ignore) "it counts as not there"
               } ]

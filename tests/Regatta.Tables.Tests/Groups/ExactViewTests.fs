@@ -16,14 +16,14 @@ open Regatta.Tables.Tests.InMemorySite
 
 /// What a view shows: revision, chain and content.
 [<NoComparison>]
-type private Seen = { Revision: int64; Chain: ChainHash; Content: TableHash }
+type private ViewState = { Revision: int64; Chain: ChainHash; Content: TableHash }
 
 let private openAt (group: ITableGroup) revision = group.OpenViewAsync(revision, CancellationToken.None).AsTask()
 
 /// None: the table has passed the moment.
-let private seenAt group revision =
+let private stateAt group revision =
     task {
-        match! soonResult (openAt group revision) with
+        match! awaitResult (openAt group revision) with
         | null -> return None
         | view ->
             use view = view
@@ -36,7 +36,7 @@ let private seenAt group revision =
     }
 
 /// Many callers on one group, so that entries hold several commands each and the applier takes several entries at a time.
-let private writers (group: ITableGroup) count (stop: CancellationToken) =
+let private startWriters (group: ITableGroup) count (stop: CancellationToken) =
     Task.WhenAll
         [| for writer in 1..count ->
                Task.Run<unit>(fun () ->
@@ -51,11 +51,11 @@ let private committedAtOnce (run: GroupRun) (group: TableGroup) count =
     task {
         use held = new ManualResetEventSlim()
         let committed = new SemaphoreSlim(0)
-        let schedule = nonNull group.Entries.OnCommit
-        let first = group.Entries.Commit
-        run.State.Written <- fun _ -> held.Wait()
+        let schedule = nonNull group.Log.OnCommit
+        let first = group.Log.CommitIndex
+        run.State.OnWritten <- fun _ -> held.Wait()
 
-        group.Entries.OnCommit <-
+        group.Log.OnCommit <-
             fun () ->
                 schedule.Invoke()
                 committed.Release() |> ignore
@@ -66,15 +66,15 @@ let private committedAtOnce (run: GroupRun) (group: TableGroup) count =
             for number in 1..count do
                 writing.Add(put group "key" "x")
 
-                while group.Entries.Commit < first + int64 number do
-                    let! _ = soonResult (committed.WaitAsync patience)
+                while group.Log.CommitIndex < first + int64 number do
+                    let! _ = awaitResult (committed.WaitAsync testTimeout)
                     ()
         finally
             held.Set()
 
-        let! _ = soonResult (Task.WhenAll writing)
-        group.Entries.OnCommit <- schedule
-        run.State.Written <- ignore
+        let! _ = awaitResult (Task.WhenAll writing)
+        group.Log.OnCommit <- schedule
+        run.State.OnWritten <- ignore
     }
 
 let private alone =
@@ -86,11 +86,11 @@ let private alone =
                   use directory = new TemporaryDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
-                  let asked = [ 3L; 2L; 5L; 3L ]
-                  let views = asked |> List.map (seenAt group)
+                  let requested = [ 3L; 2L; 5L; 3L ]
+                  let views = requested |> List.map (stateAt group)
                   do! committedAtOnce run group 6
                   let! seen = Task.WhenAll views
-                  Expect.equal [ for view in seen -> view |> Option.map _.Revision ] (asked |> List.map Some) "the moments"
+                  Expect.equal [ for view in seen -> view |> Option.map _.Revision ] (requested |> List.map Some) "the moments"
                   Expect.equal seen[0] seen[3] "the same for all who ask for it"
                   Expect.equal group.Reader.Revision 6L "nothing is left out"
               }
@@ -102,19 +102,19 @@ let private alone =
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   use _ = run.Gate.OpenAtEnd()
-                  let middle = seenAt group 5L
+                  let middle = stateAt group 5L
                   run.Gate.Close()
                   // One command goes alone, and those that wait for it are the second entry.
                   let first = put group "key" "x"
-                  do! soon run.Gate.Reached
+                  do! await run.Gate.Reached
                   let others = [ for _ in 1..9 -> put group "key" "x" ]
                   run.Gate.Open()
-                  let! _ = soonResult first
-                  let! revisions = soonResult (Task.WhenAll others)
+                  let! _ = awaitResult first
+                  let! revisions = awaitResult (Task.WhenAll others)
                   Expect.equal (Array.max revisions) 10L "the second entry's last revision"
                   let! middle = middle
                   Expect.equal (middle |> Option.map _.Revision) (Some 10L) "where it ends"
-                  let! now = seenAt group 10L
+                  let! now = stateAt group 10L
                   Expect.equal now middle "which is the newest still"
               }
 
@@ -124,13 +124,13 @@ let private alone =
                   use directory = new TemporaryDirectory()
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
-                  let! empty = seenAt group 0L
+                  let! empty = stateAt group 0L
                   Expect.equal (empty |> Option.map _.Revision) (Some 0L) "before the first write"
                   let! _ = put group "a" "1"
                   let! _ = put group "a" "2"
-                  let! past = seenAt group 1L
+                  let! past = stateAt group 1L
                   Expect.isNone past "revision 1"
-                  let! now = seenAt group 2L
+                  let! now = stateAt group 2L
                   Expect.equal (now |> Option.map _.Chain) (Some group.Status.Applied.Chain) "revision 2"
               }
 
@@ -144,12 +144,12 @@ let private alone =
                   let never = group.OpenViewAsync(2L, source.Token).AsTask()
                   let other = openAt group 2L
                   source.Cancel()
-                  do! ended never
+                  do! awaitCompletion never
                   Expect.isTrue never.IsCanceled "cancelled"
                   let before = run.State.Rows.OpenHandles
                   let! _ = put group "a" "1"
                   let! _ = put group "a" "2"
-                  let! view = soonResult other
+                  let! view = awaitResult other
                   Expect.equal (run.State.Rows.OpenHandles - before) 1 "one view for the one who waits"
                   view |> Option.ofObj |> Option.iter (fun view -> (view :> IDisposable).Dispose())
                   Expect.equal run.State.Rows.OpenHandles before "and none when it is released"
@@ -162,9 +162,9 @@ let private alone =
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let waiting = openAt group 99L
-                  do! soon (group.DisposeAsync().AsTask())
-                  let! why = failure waiting
-                  Expect.isTrue (why :? TableClosedException) $"{why}"
+                  do! await (group.DisposeAsync().AsTask())
+                  let! reason = failure waiting
+                  Expect.isTrue (reason :? TableClosedException) $"{reason}"
                   let! late = failure (openAt group 99L)
                   Expect.isTrue (late :? TableClosedException) $"who comes later: {late}"
               } ]
@@ -179,36 +179,36 @@ let private together =
                   // Slow at applying, one node finds many entries at a time, and comes to the moment last.
                   let slow = ref 0L
                   let applied node _ _ = if node = slow.Value then Thread.Sleep 3
-                  use site = new Site(directory.Path, 3, [ 7L ], quick, { nobodyWatches with Applied = applied })
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptions, { noObserver with Applied = applied })
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   slow.Value <- site.Ids |> List.find (fun id -> id <> leader)
                   use stop = new CancellationTokenSource()
-                  let writing = writers (site.Node(leader).Group 7L) 20 stop.Token
+                  let writing = startWriters (site.Node(leader).Group 7L) 20 stop.Token
                   let between = ResizeArray<int64>()
 
-                  let wanted = Regatta.Testing.Scale.pick 20 500
+                  let targetCount = Regatta.Testing.Scale.pick 20 500
                   let mutable tries = 0
                   let mutable ahead = 507L
 
-                  while between.Count < wanted && tries < 10 * wanted do
+                  while between.Count < targetCount && tries < 10 * targetCount do
                       tries <- tries + 1
                       let newest = site.Nodes |> List.map (fun node -> (node.Group 7L).Reader.Revision) |> List.max
                       // Far enough ahead that all nodes get the request before; not a multiple of the number of writers, which sometimes
                       // write in step.
-                      let asked = newest + ahead
-                      let! seen = Task.WhenAll [| for node in site.Nodes -> seenAt (node.Group 7L) asked |]
+                      let requestedRevision = newest + ahead
+                      let! seen = Task.WhenAll [| for node in site.Nodes -> stateAt (node.Group 7L) requestedRevision |]
 
                       match Array.choose id seen with
                       | [| first; _; _ |] as all ->
-                          Expect.isGreaterThanOrEqual first.Revision asked "not before"
+                          Expect.isGreaterThanOrEqual first.Revision requestedRevision "not before"
                           Expect.allEqual all first "one moment"
-                          between.Add(first.Revision - asked)
+                          between.Add(first.Revision - requestedRevision)
                       | _ -> ahead <- 2L * ahead + 7L
 
                   stop.Cancel()
-                  let! _ = soonResult writing
-                  Expect.equal between.Count wanted $"all nodes were asked in time, in {tries} tries"
+                  let! _ = awaitResult writing
+                  Expect.equal between.Count targetCount $"all nodes were asked in time, in {tries} tries"
                   Expect.isGreaterThan (Seq.max between) 0L "some entry had more than one command, or this shows little"
               } ]
 

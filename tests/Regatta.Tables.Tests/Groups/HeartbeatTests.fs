@@ -20,41 +20,41 @@ open Regatta.Tables.Tests.InMemorySite
 let private dotNext (group: TableGroup) = group.Consensus :?> DotNextConsensus
 
 let private clock = TimeProvider.System
-let private later (time: TimeSpan) = clock.GetTimestamp() + int64 (time.TotalSeconds * float clock.TimestampFrequency)
+let private timestampAfter (time: TimeSpan) = clock.GetTimestamp() + int64 (time.TotalSeconds * float clock.TimestampFrequency)
 
 /// Both followers know the last entry and no message is on its way; only one of them knows that it is committed.
-let private hasAllAnswers (fake: GroupWithFakePeers) (told: ConcurrentDictionary<int64, int64>) =
+let private hasAllReplies (fake: GroupWithFakePeers) (sentIndexes: ConcurrentDictionary<int64, int64>) =
     [ 2L; 3L ]
     |> List.forall (fun node ->
-        told.TryGetValue node = (true, fake.Group.Entries.Last)
-        && (dotNext fake.Group).HeartbeatFor(node, later untimed.HeartbeatInterval).HasValue)
+        sentIndexes.TryGetValue node = (true, fake.Group.Log.LastIndex)
+        && (dotNext fake.Group).CreateHeartbeat(node, timestampAfter noTimerOptions.HeartbeatInterval).HasValue)
 
 let private group = 7L
-let private heartbeatOf (fake: GroupWithFakePeers) = Heartbeat(group, fake.Group.Term, fake.Group.Entries.Last, fake.Group.Entries.Commit)
+let private heartbeatOf (fake: GroupWithFakePeers) = Heartbeat(group, fake.Group.Term, fake.Group.Log.LastIndex, fake.Group.Log.CommitIndex)
 
 /// Node 1 is leader and has committed a write, and both followers have answered. Each later message to node 2 is reported.
-let private leading (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) () =
+let private asLeader (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) () =
     task {
         use directory = new TemporaryDirectory()
-        use fake = new GroupWithFakePeers(directory.Path, 3, untimed)
-        do! fake.Wrote(3L, [ [||] ])
+        use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
+        do! fake.SeedLog(3L, [ [||] ])
         do! fake.Start()
         Expect.isFalse ((dotNext fake.Group).Tick(clock.GetTimestamp())) "it does not lead yet"
-        do! fake.Leads()
-        let told = ConcurrentDictionary<int64, int64>()
+        do! fake.BecomeLeader()
+        let sentIndexes = ConcurrentDictionary<int64, int64>()
 
         for node in [ 2L; 3L ] do
-            let hears request =
-                told[node] <- last request
-                accepts request
+            let onAppend request =
+                sentIndexes[node] <- lastIndex request
+                acceptAll request
 
-            fake.Plays(node, { willing with Append = hears })
+            fake.SetPeer(node, { acceptingPeer with Append = onAppend })
 
         let! _ = put fake.Group "key" "value"
 
         let mutable waited = 0
 
-        while not (hasAllAnswers fake told) do
+        while not (hasAllReplies fake sentIndexes) do
             do! Task.Delay 1
             waited <- waited + 1
 
@@ -64,11 +64,11 @@ let private leading (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) (
 
         let next = ref (TaskCompletionSource())
 
-        let hears request =
+        let onAppend request =
             next.Value.TrySetResult() |> ignore
-            accepts request
+            acceptAll request
 
-        fake.Plays(2L, { willing with Append = hears })
+        fake.SetPeer(2L, { acceptingPeer with Append = onAppend })
 
         let round () =
             next.Value <- TaskCompletionSource()
@@ -78,18 +78,18 @@ let private leading (test: GroupWithFakePeers -> (unit -> Task) -> Task<unit>) (
     }
 
 /// DotNext may miss a call while a round begins, and a later term while one ends. A member says the same with every heartbeat.
-let rec private answeredUntil (heard: Task) (answer: unit -> unit) : Task =
+let rec private replyUntil (received: Task) (answer: unit -> unit) : Task =
     task {
         answer ()
-        let! _ = Task.WhenAny(heard, Task.Delay 100)
-        if not heard.IsCompleted then do! answeredUntil heard answer
+        let! _ = Task.WhenAny(received, Task.Delay 100)
+        if not received.IsCompleted then do! replyUntil received answer
     }
 
-let private ledAt (fake: GroupWithFakePeers) = fake.Group.LastQuorumContactAsync(CancellationToken.None).AsTask()
+let private lastQuorumContact (fake: GroupWithFakePeers) = fake.Group.GetLastQuorumContactAsync(CancellationToken.None).AsTask()
 
 /// So long after what was said last, and shortly after a majority has been heard of.
 let private followed (fake: GroupWithFakePeers) time =
-    let now = later time
+    let now = timestampAfter time
 
     for node in [ 2L; 3L ] do
         (dotNext fake.Group).OnHeartbeatReply(node, heartbeatOf fake, HeartbeatReply(fake.Group.Term, true), now)
@@ -100,25 +100,25 @@ let private leaders =
     testList
         "a leader"
         [ taskCase "sends its last entry and commit index, if no other message has done that recently"
-          <| leading (fun fake _ ->
+          <| asLeader (fun fake _ ->
               task {
                   let now = clock.GetTimestamp()
                   Expect.isTrue ((dotNext fake.Group).Tick now) "it leads"
-                  Expect.isFalse ((dotNext fake.Group).HeartbeatFor(2L, now).HasValue) "node 2 has just been told"
-                  let due = (dotNext fake.Group).HeartbeatFor(2L, later untimed.HeartbeatInterval)
+                  Expect.isFalse ((dotNext fake.Group).CreateHeartbeat(2L, now).HasValue) "node 2 has just been told"
+                  let due = (dotNext fake.Group).CreateHeartbeat(2L, timestampAfter noTimerOptions.HeartbeatInterval)
                   Expect.equal due (Nullable(heartbeatOf fake)) "what node 2 is told"
               })
 
           taskCase "sends AppendEntries and no heartbeats while an entry is not committed: if they hang, another node should lead"
-          <| leading (fun fake _ ->
+          <| asLeader (fun fake _ ->
               task {
                   for node in [ 2L; 3L ] do
-                      fake.Plays(node, { willing with Append = (fun _ -> hangs) })
+                      fake.SetPeer(node, { acceptingPeer with Append = (fun _ -> hangs) })
 
-                  let committed = fake.Group.Entries.Commit
+                  let committed = fake.Group.Log.CommitIndex
                   let writing = fake.Group.ProposeAsync(ProposalLog.put 1 1, CancellationToken.None).AsTask()
 
-                  while fake.Group.Entries.Last = committed do
+                  while fake.Group.Log.LastIndex = committed do
                       do! Task.Delay 1
 
                   Expect.isFalse ((dotNext fake.Group).Tick(clock.GetTimestamp())) "no heartbeats"
@@ -126,49 +126,53 @@ let private leaders =
               })
 
           taskCase "broadcasts AppendEntries if a majority was silent for an election timeout"
-          <| leading (fun fake round ->
+          <| asLeader (fun fake round ->
               task {
-                  let began = round ()
-                  Expect.isFalse ((dotNext fake.Group).Tick(later untimed.ElectionTimeout)) "no heartbeats"
-                  do! soon began
+                  let roundStarted = round ()
+                  Expect.isFalse ((dotNext fake.Group).Tick(timestampAfter noTimerOptions.ElectionTimeout)) "no heartbeats"
+                  do! await roundStarted
               })
 
           taskCase "broadcasts AppendEntries periodically"
-          <| leading (fun fake round ->
+          <| asLeader (fun fake round ->
               task {
-                  let early = followed fake (0.9 * untimed.BroadcastInterval)
+                  let early = followed fake (0.9 * noTimerOptions.IdleAppendInterval)
                   Expect.isTrue ((dotNext fake.Group).Tick early) "heartbeats will do"
-                  Expect.isFalse ((dotNext fake.Group).HeartbeatFor(2L, early) = Nullable()) "and are due"
-                  let began = round ()
-                  Expect.isTrue ((dotNext fake.Group).Tick(followed fake untimed.BroadcastInterval)) "a round, and heartbeats"
-                  do! soon began
+                  Expect.isFalse ((dotNext fake.Group).CreateHeartbeat(2L, early) = Nullable()) "and are due"
+                  let roundStarted = round ()
+                  Expect.isTrue ((dotNext fake.Group).Tick(followed fake noTimerOptions.IdleAppendInterval)) "a round, and heartbeats"
+                  do! await roundStarted
               })
 
           taskCase "sends no heartbeats if a requested broadcast does not start, so that another node can take over"
-          <| leading (fun fake _ ->
+          <| asLeader (fun fake _ ->
               task {
-                  let began = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
-                  let mutable asked = 0
+                  let roundStarted = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
+                  let mutable requestCount = 0
 
                   let hangs' _ =
-                      if Interlocked.Increment &asked = 2 then began.SetResult()
+                      if Interlocked.Increment &requestCount = 2 then roundStarted.SetResult()
 
                       hangs
 
                   for node in [ 2L; 3L ] do
-                      fake.Plays(node, { willing with Append = hangs' })
+                      fake.SetPeer(node, { acceptingPeer with Append = hangs' })
 
-                  let lacks = HeartbeatReply(fake.Group.Term, false)
-                  (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, lacks, clock.GetTimestamp())
-                  do! soon began.Task
+                  let rejection = HeartbeatReply(fake.Group.Term, false)
+                  (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, rejection, clock.GetTimestamp())
+                  do! await roundStarted.Task
                   // That one does not end; this one cannot begin.
-                  (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, lacks, clock.GetTimestamp())
-                  Expect.isTrue ((dotNext fake.Group).Tick(followed fake (0.9 * untimed.ElectionTimeout))) "for a while heartbeats go on"
-                  Expect.isFalse ((dotNext fake.Group).Tick(followed fake (1.1 * untimed.ElectionTimeout))) "and not for ever"
+                  (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, rejection, clock.GetTimestamp())
+
+                  Expect.isTrue
+                      ((dotNext fake.Group).Tick(followed fake (0.9 * noTimerOptions.ElectionTimeout)))
+                      "for a while heartbeats go on"
+
+                  Expect.isFalse ((dotNext fake.Group).Tick(followed fake (1.1 * noTimerOptions.ElectionTimeout))) "and not for ever"
               })
 
           taskCase "does not queue heartbeats for a node that does not answer"
-          <| leading (fun fake _ ->
+          <| asLeader (fun fake _ ->
               task {
                   let answers = Collections.Concurrent.ConcurrentQueue<TaskCompletionSource<ReadOnlyMemory<byte>>>()
 
@@ -187,11 +191,16 @@ let private leaders =
 
                   let ahead =
                       { new TimeProvider() with
-                          member _.GetTimestamp() = followed fake (untimed.ElectionTimeout / 2.)
+                          member _.GetTimestamp() = followed fake (noTimerOptions.ElectionTimeout / 2.)
                           member _.TimestampFrequency = clock.TimestampFrequency }
 
                   let heartbeats =
-                      Heartbeats(SiteMembers(1L, [ 1L; 2L ], peer), (fun () -> [ dotNext fake.Group ]), TimeSpan.FromMinutes 1., ahead)
+                      HeartbeatBatcher(
+                          SiteMembers(1L, [ 1L; 2L ], peer),
+                          (fun () -> [ dotNext fake.Group ]),
+                          TimeSpan.FromMinutes 1.,
+                          ahead
+                      )
 
                   for _ in 1..5 do
                       heartbeats.Send()
@@ -211,31 +220,31 @@ let private leaders =
               })
 
           taskCase "has the followers that answered its heartbeats, since the time of sending"
-          <| leading (fun fake _ ->
+          <| asLeader (fun fake _ ->
               task {
                   let answer term = HeartbeatReply(term, true)
                   let term = fake.Group.Term
                   // Later than the write, whose answers may be noted only now.
                   (dotNext fake.Group).OnHeartbeatReply(3L, heartbeatOf fake, answer term, clock.GetTimestamp())
-                  let! before = ledAt fake
-                  (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, answer 0L, later (TimeSpan.FromMinutes 1.))
-                  let! after = ledAt fake
+                  let! before = lastQuorumContact fake
+                  (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, answer 0L, timestampAfter (TimeSpan.FromMinutes 1.))
+                  let! after = lastQuorumContact fake
                   Expect.equal after before "node 2 has said nothing"
-                  let sent = later (TimeSpan.FromMinutes 2.)
+                  let sent = timestampAfter (TimeSpan.FromMinutes 2.)
                   (dotNext fake.Group).OnHeartbeatReply(2L, heartbeatOf fake, answer term, sent)
-                  let! after = ledAt fake
+                  let! after = lastQuorumContact fake
                   Expect.isGreaterThan after.Value before.Value "two of three"
               })
 
           taskCase "broadcasts AppendEntries if a member lacks entries, and steps down if it has a later term"
-          <| leading (fun fake round ->
+          <| asLeader (fun fake round ->
               task {
                   let heartbeat = heartbeatOf fake
                   let term = heartbeat.Term
                   let answers reply () = (dotNext fake.Group).OnHeartbeatReply(2L, heartbeat, reply, clock.GetTimestamp())
 
                   for reply in [ HeartbeatReply(term - 1L, false); HeartbeatReply(term, false) ] do
-                      do! soon (answeredUntil (round ()) (answers reply))
+                      do! await (replyUntil (round ()) (answers reply))
 
                   let followed =
                       task {
@@ -243,18 +252,18 @@ let private leaders =
                               do! Task.Delay 1
                       }
 
-                  do! soon (answeredUntil followed (answers (HeartbeatReply(term + 1L, false))))
+                  do! await (replyUntil followed (answers (HeartbeatReply(term + 1L, false))))
               })
 
           taskCase "steps down when it learns of a later term"
-          <| leading (fun fake _ ->
+          <| asLeader (fun fake _ ->
               task {
                   let before = heartbeatOf fake
-                  let! _ = fake.Append(2L, before.Term + 1L, (before.Last, before.Term), before.Commit, [])
+                  let! _ = fake.Append(2L, before.Term + 1L, (before.LastIndex, before.Term), before.Commit, [])
                   Expect.isFalse ((dotNext fake.Group).Tick(clock.GetTimestamp())) "it does not lead"
 
                   Expect.isFalse
-                      ((dotNext fake.Group).HeartbeatFor(3L, later untimed.HeartbeatInterval).HasValue)
+                      ((dotNext fake.Group).CreateHeartbeat(3L, timestampAfter noTimerOptions.HeartbeatInterval).HasValue)
                       "and says nothing of the kind"
               }) ]
 
@@ -262,16 +271,19 @@ let private receive (fake: GroupWithFakePeers) from (heartbeats: Heartbeat list)
     task {
         let find id : DotNextConsensus | null = if id = group then dotNext fake.Group else null
         let message = ReadOnlyMemory(Heartbeat.Encode heartbeats)
-        let! answer = Heartbeats.ReceiveAsync(from, message, find, TimeSpan.FromMinutes 1., clock, CancellationToken.None).AsTask()
+
+        let! answer =
+            HeartbeatBatcher.ReceiveAsync(from, message, find, TimeSpan.FromMinutes 1., clock, CancellationToken.None).AsTask()
+
         return HeartbeatReply.Decode(answer, heartbeats.Length) |> List.ofArray
     }
 
 /// Node 1 has two entries of term 3, of which none is known to be committed.
-let private following (test: GroupWithFakePeers -> Task<unit>) () =
+let private asFollower (test: GroupWithFakePeers -> Task<unit>) () =
     task {
         use directory = new TemporaryDirectory()
-        use fake = new GroupWithFakePeers(directory.Path, 3, untimed)
-        do! fake.Wrote(3L, [ [||]; [||] ])
+        use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
+        do! fake.SeedLog(3L, [ [||]; [||] ])
         do! fake.Start()
         do! test fake
     }
@@ -280,35 +292,35 @@ let private members =
     testList
         "a member"
         [ taskCase "that has the last entry follows, and updates its commit index"
-          <| following (fun fake ->
+          <| asFollower (fun fake ->
               task {
                   let! replies = receive fake 2L [ Heartbeat(group, 3L, 2L, 1L) ]
                   Expect.equal replies [ HeartbeatReply(3L, true) ] "its answer"
                   Expect.equal fake.Group.LeaderNodeId 2L "whom it follows"
-                  do! soon (fake.Applied 1L)
-                  Expect.equal fake.Group.Entries.Commit 1L "and no more"
+                  do! await (fake.WaitForApplied 1L)
+                  Expect.equal fake.Group.Log.CommitIndex 1L "and no more"
               })
 
           taskCase "that lacks the last entry says so, and does not update its commit index"
-          <| following (fun fake ->
+          <| asFollower (fun fake ->
               task {
                   let! replies = receive fake 2L [ Heartbeat(group, 3L, 3L, 3L) ]
                   Expect.equal replies [ HeartbeatReply(3L, false) ] "its answer"
                   let! replies = receive fake 2L [ Heartbeat(group, 4L, 2L, 2L) ]
                   Expect.isFalse replies.Head.IsAccepted "of that index, but of another term"
-                  Expect.equal fake.Group.Entries.Commit 0L "committed"
+                  Expect.equal fake.Group.Log.CommitIndex 0L "committed"
               })
 
           taskCase "that has a later term says so"
-          <| following (fun fake ->
+          <| asFollower (fun fake ->
               task {
                   let! replies = receive fake 2L [ Heartbeat(group, 2L, 2L, 2L) ]
                   Expect.equal replies [ HeartbeatReply(3L, false) ] "its answer"
-                  Expect.equal (fake.Group.LeaderNodeId, fake.Group.Entries.Commit) (0L, 0L) "it does not follow"
+                  Expect.equal (fake.Group.LeaderNodeId, fake.Group.Log.CommitIndex) (0L, 0L) "it does not follow"
               })
 
           taskCase "that is not reachable does not affect the others"
-          <| following (fun fake ->
+          <| asFollower (fun fake ->
               task {
                   let! replies = receive fake 2L [ Heartbeat(group + 1L, 3L, 2L, 1L); Heartbeat(group, 3L, 2L, 1L) ]
                   Expect.equal replies [ HeartbeatReply(); HeartbeatReply(3L, true) ] "the answers"
@@ -318,11 +330,11 @@ let private members =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Sub "stuck", 3, untimed)
-                  use other = new GroupWithFakePeers(directory.Sub "free", 3, untimed)
+                  use fake = new GroupWithFakePeers(directory.Sub "stuck", 3, noTimerOptions)
+                  use other = new GroupWithFakePeers(directory.Sub "free", 3, noTimerOptions)
 
                   for each in [ fake; other ] do
-                      do! each.Wrote(3L, [ [||]; [||] ])
+                      do! each.SeedLog(3L, [ [||]; [||] ])
                       do! each.Start()
 
                   let stuck, free = fake.Group, other.Group
@@ -330,18 +342,18 @@ let private members =
                   fake.Gate.Close()
                   // A later term has to be stored.
                   let waiting = fake.Append(2L, 103L, (0L, 0L), 0L, [])
-                  do! soon fake.Gate.Reached
+                  do! await fake.Gate.Reached
                   let find id : DotNextConsensus | null = dotNext (if id = 7L then stuck else free)
                   let heartbeats = [ Heartbeat(7L, 3L, 2L, 0L); Heartbeat(8L, 3L, 2L, 0L) ]
                   let message = ReadOnlyMemory(Heartbeat.Encode heartbeats)
-                  let patience = TimeSpan.FromSeconds 2.
-                  let receiving = Heartbeats.ReceiveAsync(2L, message, find, patience, clock, CancellationToken.None)
-                  let! answer = soonResult (receiving.AsTask())
+                  let timeout = TimeSpan.FromSeconds 2.
+                  let receiving = HeartbeatBatcher.ReceiveAsync(2L, message, find, timeout, clock, CancellationToken.None)
+                  let! answer = awaitResult (receiving.AsTask())
                   let replies = HeartbeatReply.Decode(answer, 2)
                   Expect.equal replies[0] (HeartbeatReply()) "the one that is stuck"
                   Expect.equal replies[1] (HeartbeatReply(3L, true)) "the other"
                   Expect.isFalse waiting.IsCompleted "still"
-                  let! again = soonResult ((dotNext stuck).OnHeartbeatAsync(2L, heartbeats[0], CancellationToken.None).AsTask())
+                  let! again = awaitResult ((dotNext stuck).OnHeartbeatAsync(2L, heartbeats[0], CancellationToken.None).AsTask())
                   Expect.equal again (HeartbeatReply()) "the next one does not wait behind it"
               } ]
 
@@ -349,7 +361,7 @@ let private refuses name (decode: byte array -> unit) (message: byte array) =
     testCase name (fun () -> Expect.throwsT<InvalidDataException> (fun () -> decode message) "it is refused")
 
 let private messages =
-    let numbers (values: int64 list) = PeerMessages.Numbers(ReadOnlySpan(Array.ofList values))
+    let numbers (values: int64 list) = PeerMessageCodec.EncodeNumbers(ReadOnlySpan(Array.ofList values))
     let heartbeats message = Heartbeat.Decode(ReadOnlyMemory message) |> ignore
     let replies message = HeartbeatReply.Decode(ReadOnlyMemory message, 2) |> ignore
 
@@ -360,13 +372,13 @@ let private messages =
           refuses "that answers less than was asked" replies (numbers [ 1L; 1L ])
           refuses "with an answer that is cut off" replies (numbers [ 1L; 1L; 1L ]) ]
 
-let rec private followedAfter (long: int64) (group: TableGroup) : Task =
+let rec private waitForQuorumContact (long: int64) (group: TableGroup) : Task =
     task {
-        let! moment = group.LastQuorumContactAsync(CancellationToken.None).AsTask()
+        let! contactAt = group.GetLastQuorumContactAsync(CancellationToken.None).AsTask()
 
-        if not (moment.HasValue && moment.Value > long) then
+        if not (contactAt.HasValue && contactAt.Value > long) then
             do! Task.Delay 20
-            do! followedAfter long group
+            do! waitForQuorumContact long group
     }
 
 let private keepsItsLeader =
@@ -380,25 +392,25 @@ let private keepsItsLeader =
 
             for group in [ 8L; 9L ] do
                 for id in site.Ids do
-                    let! _ = soonResult (site.StartGroup(id, group))
+                    let! _ = awaitResult (site.StartGroup(id, group))
                     ()
 
-            let! leaders = Task.WhenAll [| for group in [ 7L; 8L; 9L ] -> site.Leader(group, site.Ids) |]
+            let! leaders = Task.WhenAll [| for group in [ 7L; 8L; 9L ] -> site.WaitForLeader(group, site.Ids) |]
             let groups = [| for group, leader in Array.zip [| 7L; 8L; 9L |] leaders -> site.Table(leader, group) |]
             let terms = groups |> Array.map _.Term
-            let long = later (3. * quick.MaxElectionTimeout)
+            let long = timestampAfter (3. * fastOptions.MaxElectionTimeout)
 
             for group in groups do
-                do! soon (followedAfter long group)
+                do! await (waitForQuorumContact long group)
 
             Expect.equal (groups |> Array.map _.Term) terms "nobody else has stood"
 
             let leader = leaders[0]
             let other = site.Ids |> List.find ((<>) leader)
-            let peer = nonNull (site.Node(leader).Host.Context.Members.Peer other)
-            let heartbeat = Heartbeat(7L, terms[0], groups[0].Entries.Last, groups[0].Entries.Commit)
+            let peer = nonNull (site.Node(leader).Host.Context.Members.GetPeer other)
+            let heartbeat = Heartbeat(7L, terms[0], groups[0].Log.LastIndex, groups[0].Log.CommitIndex)
             let message = ReadOnlyMemory(Heartbeat.Encode [ heartbeat ])
-            let! answer = soonResult (peer.CallAsync(0L, PeerMethod.Heartbeats, message, CancellationToken.None))
+            let! answer = awaitResult (peer.CallAsync(0L, PeerMethod.Heartbeats, message, CancellationToken.None))
             Expect.sequenceEqual (HeartbeatReply.Decode(answer, 1)) [ HeartbeatReply(terms[0], true) ] "what another node answers"
         }
 

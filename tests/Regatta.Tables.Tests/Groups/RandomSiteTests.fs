@@ -25,8 +25,8 @@ open Regatta.Tables.Tests.FaultSchedule
 let private groups = [ 7L; 8L; 9L ]
 
 /// Of which whole histories are checked.
-let private historic = 10L
-let private all = groups @ [ historic ]
+let private historyGroup = 10L
+let private allGroups = groups @ [ historyGroup ]
 
 /// Short timeouts: lost messages are detected soon, and every maintenance flushes tables and compacts logs.
 let private options engine (random: Random) =
@@ -37,11 +37,11 @@ let private options engine (random: Random) =
         HeartbeatInterval = TimeSpan.FromMilliseconds 60.,
         VoteTimeout = TimeSpan.FromMilliseconds 300.,
         AppendTimeout = TimeSpan.FromMilliseconds 400.,
-        LeaderTimeout = TimeSpan.FromSeconds 2.,
-        BarrierTimeout = TimeSpan.FromSeconds 2.,
-        ApplyBytes = (if random.Next 2 = 0 then 1L else 1L <<< 20),
-        EntryCommands = random.Next(1, 64),
-        FlushBytes = 1L,
+        LeaderWaitTimeout = TimeSpan.FromSeconds 2.,
+        ReadBarrierTimeout = TimeSpan.FromSeconds 2.,
+        MaxApplyBatchBytes = (if random.Next 2 = 0 then 1L else 1L <<< 20),
+        MaxEntryCommands = random.Next(1, 64),
+        FlushThresholdBytes = 1L,
         RetainedLogBytes = 0L
     )
 
@@ -56,30 +56,30 @@ let private confirmed (group: ITableGroup) =
     ask ()
 
 /// The group on a node, when it has come as far as this. One that gets a snapshot is another one afterwards.
-let private atLeast (site: Site) (id: int64) (group: int64) (reached: TableGroup -> bool) =
-    let rec look () =
+let private waitForProgress (site: Site) (id: int64) (group: int64) (reached: TableGroup -> bool) =
+    let rec poll () =
         task {
             match (site.Node id).TryGroup group with
             | Some found when reached found -> return found
             | _ ->
                 do! Task.Delay 5
-                return! look ()
+                return! poll ()
         }
 
-    look ()
+    poll ()
 
-let private closing (site: Site) (checks: SafetyChecks) (workload: Workload) =
+let private finalChecks (site: Site) (checks: SafetyChecks) (workload: Workload) =
     task {
-        for group in all do
-            let! leader = site.Leader(group, site.Ids)
-            let! leading = atLeast site leader group (fun _ -> true)
+        for group in allGroups do
+            let! leader = site.WaitForLeader(group, site.Ids)
+            let! leading = waitForProgress site leader group (fun _ -> true)
             do! confirmed leading
             let revision = leading.Reader.Revision
 
             for id in site.Ids do
-                let! found = atLeast site id group (fun found -> found.Reader.Revision >= revision)
-                checks.Log(id, group, LogContents.read found.Entries)
-                if group <> historic then workload.Compare(id, group, found.Reader)
+                let! found = waitForProgress site id group (fun found -> found.Reader.Revision >= revision)
+                checks.CheckLog(id, group, LogContents.read found.Log)
+                if group <> historyGroup then workload.Compare(id, group, found.Reader)
     }
 
 let private run engine (nodes: int) (steps: int) (seed: int) =
@@ -87,7 +87,7 @@ let private run engine (nodes: int) (steps: int) (seed: int) =
         use directory = new TemporaryDirectory()
         let checks = SafetyChecks()
         let mutable logOf = fun _ _ -> None
-        let network = FaultyNetwork(seed, Listener(checks, (fun node group -> logOf node group)))
+        let network = FaultyNetwork(seed, MessageChecker(checks, (fun node group -> logOf node group)))
         let mutable snapshots = fun _ _ -> ()
 
         let watch =
@@ -95,19 +95,19 @@ let private run engine (nodes: int) (steps: int) (seed: int) =
               Applied = (fun node group state -> checks.Applied(node, group, state))
               NeedsSnapshot = (fun node need -> snapshots node need) }
 
-        use site = new Site(directory.Path, nodes, all, options engine (Random seed), watch)
-        logOf <- fun node group -> site.TryNode node |> Option.bind _.TryGroup(group) |> Option.map _.Entries
-        let schedule = FaultSchedule(site, network, all, seed)
-        snapshots <- fun node need -> schedule.NeedsSnapshot(node, need)
-        site.Network.Carrier <- Some network
+        use site = new Site(directory.Path, nodes, allGroups, options engine (Random seed), watch)
+        logOf <- fun node group -> site.TryNode node |> Option.bind _.TryGroup(group) |> Option.map _.Log
+        let schedule = FaultSchedule(site, network, allGroups, seed)
+        snapshots <- fun node need -> schedule.OnSnapshotNeeded(node, need)
+        site.Network.Transport <- Some network
         do! site.Start()
         let workload = Workload(site, groups, checks, seed)
         use stop = new CancellationTokenSource()
-        let recorder = HistoryRecorder(site, historic, seed)
+        let recorder = HistoryRecorder(site, historyGroup, seed)
 
         let clients =
-            [| for number in 1..6 -> workload.Client(number, stop.Token) :> Task
-               for number in 1..4 -> recorder.Client(number, stop.Token) :> Task |]
+            [| for number in 1..6 -> workload.RunClient(number, stop.Token) :> Task
+               for number in 1..4 -> recorder.RunClient(number, stop.Token) :> Task |]
 
         let mutable calls = 0
 
@@ -115,35 +115,35 @@ let private run engine (nodes: int) (steps: int) (seed: int) =
             try
                 do! schedule.Run steps
                 stop.Cancel()
-                do! soon (Task.WhenAll clients)
-                do! soon (schedule.End())
-                do! soon (closing site checks workload)
-                calls <- recorder.Check((site.Node site.Ids.Head).Group(historic).Reader, checks)
+                do! await (Task.WhenAll clients)
+                do! await (schedule.HealAll())
+                do! await (finalChecks site checks workload)
+                calls <- recorder.Check((site.Node site.Ids.Head).Group(historyGroup).Reader, checks)
             with e ->
-                checks.Violated $"it did not come to an end: {e}"
+                checks.RecordViolation $"it did not come to an end: {e}"
         finally
             stop.Cancel()
             network.Heal()
 
         match checks.Violations with
         | [] ->
-            let seen, told = checks.Figures, workload.Counts
+            let stats, counts = checks.Stats, workload.Counts
 
             printfn
                 "%d nodes, seed %d: %d elections, %d messages, %d snapshots; %d entries, %d committed, %d states applied; %d writes acknowledged, %d refused, %d unknown, %d reads, %d moments of leading, a history of %d calls"
                 nodes
                 seed
-                seen.Elections
-                network.Messages
-                schedule.Installed
-                seen.Entries
-                seen.Committed
-                seen.Applied
-                told.Acknowledged
-                told.Refused
-                told.Unknown
-                told.Reads
-                told.Moments
+                stats.Elections
+                network.MessageCount
+                schedule.InstallCount
+                stats.Entries
+                stats.Committed
+                stats.Applied
+                counts.Acknowledged
+                counts.Refused
+                counts.Unknown
+                counts.Reads
+                counts.Moments
                 calls
         | violations ->
             failtestf

@@ -17,15 +17,15 @@ open Regatta.Tables.Tests.InMemorySite
 
 let private others (site: Site) (id: int64) = site.Ids |> List.filter (fun other -> other <> id)
 
-let private ledAt (group: ITableGroup) = group.LastQuorumContactAsync(CancellationToken.None).AsTask()
+let private lastQuorumContact (group: ITableGroup) = group.GetLastQuorumContactAsync(CancellationToken.None).AsTask()
 
-let rec private ledBehind group (moment: int64) : Task =
+let rec private waitForContactAfter group (timestamp: int64) : Task =
     task {
-        let! found = ledAt group
+        let! found = lastQuorumContact group
 
-        if not (found.HasValue && found.Value > moment) then
+        if not (found.HasValue && found.Value > timestamp) then
             do! Task.Delay 5
-            do! ledBehind group moment
+            do! waitForContactAfter group timestamp
     }
 
 let private requests engine =
@@ -35,9 +35,9 @@ let private requests engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
-                  let! _ = site.Leader(7L, site.Ids)
+                  let! _ = site.WaitForLeader(7L, site.Ids)
                   let mutable expected = 0L
 
                   for round in 1..5 do
@@ -50,7 +50,7 @@ let private requests engine =
                           Expect.equal (get group key) (Some("value", revision)) "visible where it was asked"
 
                   for node in site.Nodes do
-                      do! soon ((node.Group 7L).WaitForRevisionAsync(expected, CancellationToken.None).AsTask())
+                      do! await ((node.Group 7L).WaitForRevisionAsync(expected, CancellationToken.None).AsTask())
 
                       Expect.equal
                           (node.Group 7L).Status.Applied
@@ -62,7 +62,7 @@ let private requests engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
 
                   for round in 1..30 do
@@ -77,25 +77,25 @@ let private requests engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
-                  let ledAt (id: int64) = ledAt (site.Node(id).Group 7L)
-                  let began = TimeProvider.System.GetTimestamp()
-                  do! soon (ledBehind (site.Node(leader).Group 7L) began)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
+                  let lastQuorumContact (id: int64) = lastQuorumContact (site.Node(id).Group 7L)
+                  let startedAt = TimeProvider.System.GetTimestamp()
+                  do! await (waitForContactAfter (site.Node(leader).Group 7L) startedAt)
 
                   for other in others site leader do
-                      let! none = soonResult (ledAt other)
+                      let! none = awaitResult (lastQuorumContact other)
                       Expect.isFalse none.HasValue "it does not lead"
 
                   for other in others site leader do
                       do! site.Crash other
 
-                  let gone = TimeProvider.System.GetTimestamp()
+                  let crashedAt = TimeProvider.System.GetTimestamp()
 
                   for _ in 1..20 do
-                      let! moment = soonResult (ledAt leader)
-                      if moment.HasValue then Expect.isLessThan moment.Value gone "no later than a majority was there"
+                      let! contactAt = awaitResult (lastQuorumContact leader)
+                      if contactAt.HasValue then Expect.isLessThan contactAt.Value crashedAt "no later than a majority was there"
                       do! Task.Delay 5
               }
 
@@ -103,9 +103,9 @@ let private requests engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 1.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 1.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let! _ = put (site.Node(leader).Group 7L) "before" "1"
 
                   for other in others site leader do
@@ -115,7 +115,7 @@ let private requests engine =
                   let! outcome = barrier group
                   Expect.equal outcome.Failure GroupFailure.NoLeader "no linearizable read"
                   use limit = new CancellationTokenSource(TimeSpan.FromSeconds 2.)
-                  let! write = soonResult (group.ProposeAsync(PutCommand(bytes "lost", bytes "1", false), limit.Token).AsTask())
+                  let! write = awaitResult (group.ProposeAsync(PutCommand(bytes "lost", bytes "1", false), limit.Token).AsTask())
                   Expect.isNull write.Result "no write"
                   Expect.equal (get group "before") (Some("1", 1L)) "local reads go on"
               } ]
@@ -127,12 +127,12 @@ let private failover engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
                   let mutable written = 0L
 
                   for round in 1 .. Regatta.Testing.Scale.pick 4 40 do
-                      let! leader = site.Leader(7L, site.Ids)
+                      let! leader = site.WaitForLeader(7L, site.Ids)
                       let victim = if round % 2 = 1 then leader else (others site leader).Head
                       let survivor = (others site victim).Head
 
@@ -158,9 +158,9 @@ let private failover engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromMinutes 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromMinutes 10.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let follower = site.Node((others site leader).Head).Group 7L
                   let! _ = put follower "before" "1"
 
@@ -179,9 +179,9 @@ let private failover engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromMinutes 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromMinutes 10.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let follower = site.Node((others site leader).Head).Group 7L
                   let! _ = put follower "before" "1"
                   site.Network.TimeSinceLastMessage <- fun _ target -> if target = leader then TimeSpan.FromMinutes 1. else TimeSpan.Zero
@@ -198,9 +198,9 @@ let private failover engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 30.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 30.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let! _ = put (site.Node(leader).Group 7L) "key" "old"
 
                   for other in others site leader do
@@ -212,20 +212,20 @@ let private failover engine =
                           .AsTask()
 
                   let read = (site.Node(leader).Group 7L).ReadBarrierAsync(CancellationToken.None).AsTask()
-                  let! next = site.Leader(7L, others site leader)
+                  let! next = site.WaitForLeader(7L, others site leader)
                   let! revision = put (site.Node(next).Group 7L) "key" "new"
                   Expect.equal revision 2L "the next revision is theirs"
                   // The new leader cannot be reached yet, and the old one is none.
                   Expect.isFalse read.IsCompleted "no read was confirmed"
 
                   for other in others site leader do
-                      site.Network.Join(leader, other)
+                      site.Network.Reconnect(leader, other)
 
-                  let! outcome = soonResult stale
+                  let! outcome = awaitResult stale
                   // If it was appended to the log, its outcome is unknown; otherwise it was sent to the new leader and is applied.
                   if isNull outcome.Result then Expect.equal outcome.Failure GroupFailure.Unknown "not acknowledged"
 
-                  let! confirmed = soonResult read
+                  let! confirmed = awaitResult read
                   Expect.isTrue confirmed.Succeeded "confirmed by the new leader"
                   Expect.isGreaterThanOrEqual (site.Node(leader).Group 7L).Reader.Revision 2L "which shows the new write"
               } ]
@@ -237,9 +237,9 @@ let private transfer engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
-                  let! _ = site.Leader(7L, site.Ids)
+                  let! _ = site.WaitForLeader(7L, site.Ids)
                   use stop = new CancellationTokenSource()
                   let mutable written = 0L
 
@@ -256,14 +256,14 @@ let private transfer engine =
 
                   for round in 1 .. Regatta.Testing.Scale.pick 6 60 do
                       let target = int64 (round % 3) + 1L
-                      let asked = site.Node(int64 ((round + round / 3) % 3) + 1L).Group 7L
-                      let! obstacle = soonResult ((asked :> ITableGroup).MoveLeaderAsync(target, CancellationToken.None).AsTask())
-                      Expect.isNull obstacle $"round {round}, to {target}"
-                      let! leader = site.Leader(7L, site.Ids)
+                      let viaGroup = site.Node(int64 ((round + round / 3) % 3) + 1L).Group 7L
+                      let! error = awaitResult ((viaGroup :> ITableGroup).MoveLeaderAsync(target, CancellationToken.None).AsTask())
+                      Expect.isNull error $"round {round}, to {target}"
+                      let! leader = site.WaitForLeader(7L, site.Ids)
                       Expect.equal leader target "as all see it"
 
                   do! stop.CancelAsync()
-                  do! soon writer
+                  do! await writer
                   Expect.isGreaterThan written 0L "there were writes"
                   Expect.equal (site.Node(1L).Group 7L).Term (site.Node(2L).Group 7L).Term "one term"
               }
@@ -274,18 +274,18 @@ let private transfer engine =
                   use directory = new TemporaryDirectory()
                   let hung, released = ref 0L, TaskCompletionSource()
                   let hang node _ (applied: AppliedState) = if node = hung.Value && applied.Revision > 0L then released.Task.Wait()
-                  let watch = { nobodyWatches with Applied = hang }
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.), watch)
+                  let watch = { noObserver with Applied = hang }
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.), watch)
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let group, next = site.Node(leader).Group 7L, site.Node((others site leader).Head)
                   hung.Value <- leader
                   let pending = put group "key" "first"
 
                   try
-                      do! soon (next.Group(7L).WaitForRevisionAsync(1L, CancellationToken.None).AsTask())
-                      let! obstacle = soonResult (group.MoveLeaderAsync(next.Id, CancellationToken.None).AsTask())
-                      Expect.isNull obstacle "the obstacle"
+                      do! await (next.Group(7L).WaitForRevisionAsync(1L, CancellationToken.None).AsTask())
+                      let! error = awaitResult (group.MoveLeaderAsync(next.Id, CancellationToken.None).AsTask())
+                      Expect.isNull error "the obstacle"
                       let! _ = put (next.Group 7L) "key" "second"
                       Expect.isFalse pending.IsCompletedSuccessfully "the former leader has applied its write"
                   finally
@@ -296,21 +296,21 @@ let private transfer engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 2.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 2.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
-                  let gone = (others site leader).Head
-                  do! site.Crash gone
+                  let! leader = site.WaitForLeader(7L, site.Ids)
+                  let crashed = (others site leader).Head
+                  do! site.Crash crashed
 
-                  let! obstacle =
-                      soonResult ((site.Node(leader).Group 7L :> ITableGroup).MoveLeaderAsync(gone, CancellationToken.None).AsTask())
+                  let! error =
+                      awaitResult ((site.Node(leader).Group 7L :> ITableGroup).MoveLeaderAsync(crashed, CancellationToken.None).AsTask())
 
-                  Expect.stringContains (nonNull obstacle) "not reachable" "why"
+                  Expect.stringContains (nonNull error) "not reachable" "why"
 
-                  let! stranger =
-                      soonResult ((site.Node(leader).Group 7L :> ITableGroup).MoveLeaderAsync(9L, CancellationToken.None).AsTask())
+                  let! nonMemberError =
+                      awaitResult ((site.Node(leader).Group 7L :> ITableGroup).MoveLeaderAsync(9L, CancellationToken.None).AsTask())
 
-                  Expect.stringContains (nonNull stranger) "does not belong to this site" "why"
+                  Expect.stringContains (nonNull nonMemberError) "does not belong to this site" "why"
                   let! _ = put (site.Node(leader).Group 7L) "key" "value"
                   ()
               } ]
@@ -322,9 +322,9 @@ let private durability engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let! _ = put (site.Node(leader).Group 7L) "before" "1"
                   let gates = others site leader |> List.map (fun id -> site.Node(id).Gate)
                   use _ = gates[0].OpenAtEnd()
@@ -338,12 +338,12 @@ let private durability engine =
                           .ProposeAsync(PutCommand(bytes "key", bytes "value", false), CancellationToken.None)
                           .AsTask()
                   // Both have it before their disks and wait there.
-                  do! soon (Task.WhenAll [| for gate in gates -> gate.Reached |])
+                  do! await (Task.WhenAll [| for gate in gates -> gate.Reached |])
                   let! heartbeat = barrierOrTimeout (site.Node(leader).Group 7L)
                   Expect.isFalse heartbeat "not even an empty message is answered before the sync"
                   Expect.isFalse write.IsCompleted "nobody else has it on disk"
                   gates[0].Open()
-                  let! outcome = soonResult write
+                  let! outcome = awaitResult write
                   Expect.isNotNull outcome.Result "one of them is enough"
               }
 
@@ -351,30 +351,30 @@ let private durability engine =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let! _ = put (site.Node(leader).Group 7L) "before" "1"
                   let follower = site.Node((others site leader).Head)
                   use _ = follower.Gate.OpenAtEnd()
                   follower.Gate.Close()
                   let! _ = put (site.Node(leader).Group 7L) "key" "value"
-                  do! soon follower.Gate.Reached
+                  do! await follower.Gate.Reached
                   let stop = (follower.Group 7L).DisposeAsync().AsTask()
                   // Long enough for a stop that waits for no disk.
                   let! _ = Task.WhenAny(stop, Task.Delay 1000)
                   Expect.isFalse stop.IsCompleted "an entry is on its way to the disk"
                   follower.Gate.Open()
-                  do! soon stop
+                  do! await stop
               }
 
           taskCase "the leader's own sync counts like any other: a commit does not wait for it if others are a majority"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.))
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptionsOn engine (TimeSpan.FromSeconds 10.))
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let! _ = put (site.Node(leader).Group 7L) "before" "1"
                   let gate = site.Node(leader).Gate
                   use _ = gate.OpenAtEnd()
@@ -385,19 +385,19 @@ let private durability engine =
                           .ProposeAsync(PutCommand(bytes "key", bytes "value", false), CancellationToken.None)
                           .AsTask()
 
-                  do! soon gate.Reached
+                  do! await gate.Reached
                   let follower = site.Node((others site leader).Head).Group 7L
                   // The others have it; still the leader says nothing before its own disk has it.
                   do!
-                      soon (
+                      await (
                           Task.Run(fun () ->
-                              while follower.Entries.Last < 3L do
+                              while follower.Log.LastIndex < 3L do
                                   Thread.Yield() |> ignore)
                       )
 
                   Expect.isFalse write.IsCompleted "not on the leader's disk"
                   gate.Open()
-                  let! outcome = soonResult write
+                  let! outcome = awaitResult write
                   Expect.isNotNull outcome.Result "then it is"
               } ]
 

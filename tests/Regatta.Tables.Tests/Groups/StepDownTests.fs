@@ -14,7 +14,7 @@ open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.FakePeers
 
 /// DotNext says this when the new term is in the log already, and the node is the old one's leader still.
-let private whenStepsDown (act: unit -> unit) =
+let private onStepDown (act: unit -> unit) =
     { new ILoggerFactory with
         member _.AddProvider _ = ()
         member _.Dispose() = ()
@@ -46,16 +46,16 @@ let tests =
                           write.Value.Wait(TimeSpan.FromSeconds 1.) |> ignore
                       | _ -> ()
 
-                  use running = new GroupWithFakePeers(directory.Path, 3, untimed, whenStepsDown proposes)
+                  use running = new GroupWithFakePeers(directory.Path, 3, noTimerOptions, onStepDown proposes)
                   do! running.Start()
-                  do! running.Leads()
+                  do! running.BecomeLeader()
                   let! _ = put running.Group "before" "1"
-                  let last, term = running.Group.Entries.Last, running.Group.Term
+                  let last, term = running.Group.Log.LastIndex, running.Group.Term
                   fake <- Some running
                   // The new leader has an entry of its own there. That is its term's only one at that index, or Raft promises nothing.
                   let! heartbeat = running.Append(2L, term + 1L, (last + 1L, term + 1L), last + 1L, [])
                   Expect.isSome write "it came in the middle"
-                  Expect.equal running.Group.Entries.Last last "it is not in the log"
+                  Expect.equal running.Group.Log.LastIndex last "it is not in the log"
 
                   Expect.equal
                       heartbeat.Result

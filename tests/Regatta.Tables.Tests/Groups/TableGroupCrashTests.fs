@@ -51,7 +51,10 @@ let private crashing =
 
                 for pass in 1..5 do
                     let name = $"seed {Seed.current}, run {run}, life {pass}"
-                    let options = GroupOptions(FlushBytes = 20_000L, RetainedLogBytes = (if random.Next 2 = 0 then 0L else 100_000L))
+
+                    let options =
+                        GroupOptions(FlushThresholdBytes = 20_000L, RetainedLogBytes = (if random.Next 2 = 0 then 0L else 100_000L))
+
                     use running = new GroupRun(directory.Path, disk, options, TimeProvider.System, WriteGate())
                     let! group = running.Start()
 
@@ -64,18 +67,18 @@ let private crashing =
                     let target = lock acknowledged (fun () -> acknowledged.Count) + choose 60
 
                     while lock acknowledged (fun () -> acknowledged.Count) < target do
-                        do! soon (group.MaintainAsync())
+                        do! await (group.MaintainAsync())
 
                     // The crash: a group commit in progress is not synced, and later ones are not written.
                     running.Gate.Close()
 
-                    if choose 2 = 0 then do! soon running.Gate.Reached
+                    if choose 2 = 0 then do! await running.Gate.Reached
 
                     let image = disk.State
                     running.Gate.Fail(IOException "crash")
-                    let! _ = soonResult running.FailStop.Failure
+                    let! _ = awaitResult running.FailStop.Failure
                     Volatile.Write(&stop, true)
-                    let! _ = soonResult (Task.WhenAll writers)
+                    let! _ = awaitResult (Task.WhenAll writers)
                     disk.State <- image
         }
 

@@ -33,13 +33,13 @@ let private failing =
                           let! _ = put group "a" "1"
                           run.Gate.Close()
                           let inLog = propose group "b" "2"
-                          do! soon run.Gate.Reached
+                          do! await run.Gate.Reached
                           let waiting = [ for i in 1..10 -> propose group $"c{i}" "3" ]
                           let confirming = barrier group
                           let revision = group.WaitForRevisionAsync(9L, CancellationToken.None).AsTask()
                           let view = group.OpenViewAsync(9L, CancellationToken.None).AsTask()
                           run.Gate.Fail(IOException "the disk is gone")
-                          let! cause = soonResult run.FailStop.Failure
+                          let! cause = awaitResult run.FailStop.Failure
                           Expect.stringContains cause "the disk is gone" "the cause"
                           let! outcome = inLog
                           Expect.equal outcome.Failure GroupFailure.Unknown "it was handed to the log"
@@ -76,7 +76,7 @@ let private failing =
                   run.State.WriteFailure <- Some(IOException "no room in the table")
                   let! outcome = propose group "b" "2"
                   Expect.equal outcome.Failure GroupFailure.Unknown "in the log, not applied"
-                  let! cause = soonResult run.FailStop.Failure
+                  let! cause = awaitResult run.FailStop.Failure
                   Expect.stringContains cause "no room in the table" "the cause"
                   Expect.stringContains cause "'table'" "names the table"
                   Expect.equal group.Reader.Revision 1L "readers see what was applied"
@@ -89,8 +89,8 @@ let private failing =
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   run.State.Error <- "compaction failed"
-                  do! soon (group.MaintainAsync())
-                  let! cause = soonResult run.FailStop.Failure
+                  do! await (group.MaintainAsync())
+                  let! cause = awaitResult run.FailStop.Failure
                   Expect.stringContains cause "compaction failed" "the cause"
               }
 
@@ -101,16 +101,16 @@ let private failing =
                   use run = new GroupRun(directory.Path, Disk())
                   let! group = run.Start()
                   let! _ = put group "a" "1"
-                  run.Free <- 999L
+                  run.FreeBytes <- 999L
                   let! outcome = propose group "b" "2"
                   Expect.equal outcome.Failure GroupFailure.DiskFull "refused"
                   let! confirmed = barrier group
                   Expect.isTrue confirmed.Succeeded "reads"
                   Expect.equal (get group "a") (Some("1", 1L)) "reads"
-                  run.Free <- 1050L
+                  run.FreeBytes <- 1050L
                   let! outcome = propose group "b" "2"
                   Expect.equal outcome.Failure GroupFailure.DiskFull "not at the very mark: it would flap"
-                  run.Free <- 1100L
+                  run.FreeBytes <- 1100L
                   let! revision = put group "b" "2"
                   Expect.equal revision 2L "resumed"
               }
@@ -123,12 +123,12 @@ let private failing =
                   use store = openStore (directory.Sub "log") failStop None
                   let entries = EntryLog(store, 7L)
                   entries.Open nothingApplied
-                  let! _ = entries.SetTermAsync(fun hard -> HardState(1L, hard.Vote, 0L, 0L))
+                  let! _ = entries.SetTermAsync(fun hardState -> HardState(1L, hardState.Vote, 0L, 0L))
                   let time = FakeTimeProvider()
-                  let watch = StallDetector(entries, TimeSpan.FromSeconds 10., time)
+                  let watch = ReplicationStallDetector(entries, TimeSpan.FromSeconds 10., time)
                   Expect.isFalse (watch.IsStalled 0L) "nothing to commit"
-                  let index = entries.Append(LogRecord.New(1L, false, ReadOnlySpan [| 1uy |]), null)
-                  do! soon (entries.DurableAt index)
+                  let index = entries.Append(LogRecord.Create(1L, false, ReadOnlySpan [| 1uy |]), null)
+                  do! await (entries.GetSyncTask index)
                   Expect.isFalse (watch.IsStalled 1L) "just synced"
 
                   for round in 2L .. 5L do
@@ -152,34 +152,34 @@ let private failing =
                   let! group = run.Start()
                   let! _ = put group "a" "1"
                   // DotNext's loop ends when the commit of an entry throws, and nothing tells.
-                  let onCommit = nonNull group.Entries.OnCommit
+                  let onCommit = nonNull group.Log.OnCommit
                   let died = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
-                  group.Entries.OnCommit <-
+                  group.Log.OnCommit <-
                       fun () ->
                           died.SetResult()
                           raise (InvalidOperationException "a bug")
 
-                  group.Entries.Append(LogRecord.New(group.Term, false, ReadOnlySpan [||]), null) |> ignore
+                  group.Log.Append(LogRecord.Create(group.Term, false, ReadOnlySpan [||]), null) |> ignore
                   use source = new CancellationTokenSource()
                   let confirming = group.ReadBarrierAsync(source.Token).AsTask()
-                  do! soon died.Task
+                  do! await died.Task
                   source.Cancel()
-                  let! _ = soonResult confirming
-                  group.Entries.OnCommit <- onCommit
+                  let! _ = awaitResult confirming
+                  group.Log.OnCommit <- onCommit
                   onCommit.Invoke()
                   run.Gate.Close()
                   let stuck = propose group "b" "2"
-                  do! soon run.Gate.Reached
+                  do! await run.Gate.Reached
                   run.Gate.Open()
-                  do! soon (group.Entries.DurableAt 3L)
-                  do! soon (group.MaintainAsync())
+                  do! await (group.Log.GetSyncTask 3L)
+                  do! await (group.MaintainAsync())
                   time.Advance(TimeSpan.FromSeconds 5.)
-                  do! soon (group.MaintainAsync())
+                  do! await (group.MaintainAsync())
                   Expect.isNull group.Status.Fault "not yet"
                   Expect.isFalse stuck.IsCompleted "nobody commits it"
                   time.Advance(TimeSpan.FromSeconds 6.)
-                  do! soon (group.MaintainAsync())
+                  do! await (group.MaintainAsync())
                   let! outcome = stuck
                   Expect.equal outcome.Failure GroupFailure.Unknown "it is in the log"
                   Expect.isNotNull group.Status.Fault "the status says so"
@@ -206,7 +206,7 @@ let private refusedStart engine =
                 message <- e.Message
 
             Expect.stringContains message "read-only" "the cause"
-            let! _ = soonResult run.FailStop.Failure
+            let! _ = awaitResult run.FailStop.Failure
             let scratch = Directory.CreateDirectory(directory.Sub "scratch")
             Expect.isEmpty (scratch.GetDirectories()) "no shell is left"
         }

@@ -18,7 +18,7 @@ let private cutting =
               task {
                   use directory = new TemporaryDirectory()
                   let disk = Disk()
-                  let options = GroupOptions(FlushBytes = 200_000L)
+                  let options = GroupOptions(FlushThresholdBytes = 200_000L)
                   use run = new GroupRun(directory.Path, disk, options, FakeTimeProvider(), WriteGate())
                   let! group = run.Start()
 
@@ -26,16 +26,16 @@ let private cutting =
                       let! _ = put group $"key{i}" (String('x', 10_000))
                       ()
 
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 0 "not enough"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 0 "not enough"
                   Expect.equal group.Status.FirstIndex 1L "the log is whole"
 
                   for i in 1..20 do
                       let! _ = put group $"key{i}" (String('x', 10_000))
                       ()
 
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 1 "flushed"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 1 "flushed"
                   Expect.equal (appliedOf disk.State).Revision 30L "all of it"
                   // The first entry is the leader's own.
                   Expect.equal (group.Status.FirstIndex, group.Status.FlushedIndex) (32L, 31L) "the log is cut"
@@ -50,11 +50,11 @@ let private cutting =
                   use run = new GroupRun(directory.Path, disk, GroupOptions(), FakeTimeProvider(), WriteGate())
                   let! group = run.Start()
                   let! _ = put group "a" "1"
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 0 "nothing is deleted"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 0 "nothing is deleted"
                   run.State.ManyDeletions <- true
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 1 "reads are slow until then"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 1 "reads are slow until then"
               }
 
           taskCase "an idle table is flushed once after a time"
@@ -67,16 +67,16 @@ let private cutting =
                   use run = new GroupRun(directory.Path, disk, options, time, WriteGate())
                   let! group = run.Start()
                   let! _ = put group "a" "1"
-                  do! soon (group.MaintainAsync())
+                  do! await (group.MaintainAsync())
                   time.Advance(TimeSpan.FromMinutes 4.)
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 0 "not yet"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 0 "not yet"
                   time.Advance(TimeSpan.FromMinutes 2.)
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 1 "after its time"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 1 "after its time"
                   time.Advance(TimeSpan.FromHours 1.)
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 1 "there is nothing new"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 1 "there is nothing new"
               }
 
           taskCase "after a flush by RocksDB the log is compacted up to its index, and not further"
@@ -84,7 +84,7 @@ let private cutting =
               task {
                   use directory = new TemporaryDirectory()
                   let disk = Disk()
-                  use run = new GroupRun(directory.Path, disk, GroupOptions(FlushBytes = 65_536L), FakeTimeProvider(), WriteGate())
+                  use run = new GroupRun(directory.Path, disk, GroupOptions(FlushThresholdBytes = 65_536L), FakeTimeProvider(), WriteGate())
                   let! group = run.Start()
 
                   for i in 1..5 do
@@ -97,8 +97,8 @@ let private cutting =
                       let! _ = put group "a" $"{i}"
                       ()
 
-                  do! soon (group.MaintainAsync())
-                  Expect.equal disk.Flushes 0 "it was not ours"
+                  do! await (group.MaintainAsync())
+                  Expect.equal disk.FlushCount 0 "it was not ours"
                   Expect.equal group.Status.FirstIndex 7L "cut below what is on disk"
               }
 
@@ -116,7 +116,7 @@ let private cutting =
                           ()
                       }
 
-                  Expect.equal (disk.Flushes, (appliedOf disk.State).Revision) (1, 1L) "flushed"
+                  Expect.equal (disk.FlushCount, (appliedOf disk.State).Revision) (1, 1L) "flushed"
               } ]
 
 let tests = testList "TableGroup" [ cutting ]

@@ -78,21 +78,21 @@ let private stopping =
                   let! group = run.Start()
                   run.Gate.Close()
                   let inLog = propose group "a" "1"
-                  do! soon run.Gate.Reached
+                  do! await run.Gate.Reached
                   let waiting = propose group "b" "2"
                   let stopping = group.DisposeAsync().AsTask()
                   let! refused = waiting
                   Expect.equal refused.Failure GroupFailure.Stopped "who waited outside the log"
                   Expect.isFalse stopping.IsCompleted "an entry is on its way"
                   run.Gate.Open()
-                  do! soon stopping
+                  do! await stopping
                   let! outcome = inLog
                   Expect.equal outcome.Failure GroupFailure.None $"what was in the log: {outcome.Reason}"
                   let! late = propose group "c" "3"
                   Expect.equal late.Failure GroupFailure.Stopped "who comes late"
                   let! confirmed = barrier group
                   Expect.equal confirmed.Failure GroupFailure.Stopped "no barrier"
-                  do! soon (group.DisposeAsync().AsTask())
+                  do! await (group.DisposeAsync().AsTask())
               } ]
 
 let tests = testList "TableGroup" [ replay; stopping ]

@@ -46,9 +46,9 @@ let private linearizable =
                                   Expect.isGreaterThanOrEqual group.Reader.Revision before $"reader {seed}"
                           })
 
-                  let! _ = soonResult (Task.WhenAll [| for seed in 1..4 -> reader seed |])
+                  let! _ = awaitResult (Task.WhenAll [| for seed in 1..4 -> reader seed |])
                   Volatile.Write(&stop, true)
-                  let! _ = soonResult (Task.WhenAll writers)
+                  let! _ = awaitResult (Task.WhenAll writers)
                   ()
               }
 
@@ -58,11 +58,11 @@ let private linearizable =
                   use directory = new TemporaryDirectory()
                   let applier = WriteGate()
                   let slow = ref 0L
-                  let watch = { nobodyWatches with Applied = fun node _ _ -> if node = slow.Value then applier.Pass() }
-                  use site = new Site(directory.Path, 3, [ 7L ], quick, watch)
+                  let watch = { noObserver with Applied = fun node _ _ -> if node = slow.Value then applier.Pass() }
+                  use site = new Site(directory.Path, 3, [ 7L ], fastOptions, watch)
                   use _ = applier.OpenAtEnd()
                   do! site.Start()
-                  let! leader = site.Leader(7L, site.Ids)
+                  let! leader = site.WaitForLeader(7L, site.Ids)
                   let disk, group = site.Node(leader).Gate, site.Node(leader).Group 7L
                   let! _ = put group "key" "old"
                   let! _ = barrier group
@@ -70,7 +70,7 @@ let private linearizable =
                   applier.Close()
                   disk.Close()
                   let writing = put group "key" "new"
-                  do! soon disk.Reached
+                  do! await disk.Reached
                   let reading = barrierOrTimeout group
                   disk.Open()
                   let! mayRead = reading
@@ -92,12 +92,12 @@ let private linearizable =
                   let! _ = put group "a" "2"
                   Expect.isFalse third.IsCompleted "revision 2"
                   let! _ = put group "a" "3"
-                  do! soon third
-                  do! soon (group.WaitForRevisionAsync(2L, CancellationToken.None).AsTask())
+                  do! await third
+                  do! await (group.WaitForRevisionAsync(2L, CancellationToken.None).AsTask())
                   use source = new CancellationTokenSource()
                   let never = group.WaitForRevisionAsync(99L, source.Token).AsTask()
                   source.Cancel()
-                  do! ended never
+                  do! awaitCompletion never
                   Expect.isTrue never.IsCanceled "who cancels is let go"
               } ]
 

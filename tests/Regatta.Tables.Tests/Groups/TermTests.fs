@@ -19,7 +19,7 @@ open Regatta.Tables.Tests.InMemorySite
 let private group = 7L
 
 /// No number of elections gets a group there.
-let private unreachable = 1L <<< 40
+let private unreachableTerm = 1L <<< 40
 
 /// The vote request of a candidate with an empty log: it gets no votes, but all members learn its term.
 let private vote term =
@@ -27,11 +27,11 @@ let private vote term =
     RaftMessages.Encode &question
 
 /// A candidate's question that comes from another member.
-let private asks (site: Site) from target term =
+let private requestVote (site: Site) from target term =
     task {
         try
             let! _ =
-                soonResult (site.Network.Call(from, target, group, PeerMethod.Vote, ReadOnlyMemory(vote term), CancellationToken.None))
+                awaitResult (site.Network.Call(from, target, group, PeerMethod.Vote, ReadOnlyMemory(vote term), CancellationToken.None))
 
             ()
         with :? PeerCallException ->
@@ -40,37 +40,37 @@ let private asks (site: Site) from target term =
     }
 
 /// Completes when a write is acknowledged, with the leader.
-let private serves (site: Site) among key =
+let private waitForWrite (site: Site) among key =
     let rec go () =
         task {
-            let! leader = site.Leader(group, among)
+            let! leader = site.WaitForLeader(group, among)
             let! outcome = propose (site.Node(leader).Group group) key "1"
 
             if outcome.Failure = GroupFailure.None then return leader else return! go ()
         }
 
-    soonResult (go ())
+    awaitResult (go ())
 
-let rec private reaches (group: TableGroup) term : Task =
+let rec private waitForTerm (group: TableGroup) term : Task =
     task {
         if group.Term < term then
             do! Task.Delay 5
-            do! reaches group term
+            do! waitForTerm group term
     }
 
 /// Every node is asked for its vote in that term.
 let private survives term =
     task {
         use directory = new TemporaryDirectory()
-        use site = new Site(directory.Path, 3, [ group ], quickDotNext)
+        use site = new Site(directory.Path, 3, [ group ], fastDotNextOptions)
         do! site.Start()
-        let! leader = serves site site.Ids "before"
+        let! leader = waitForWrite site site.Ids "before"
 
         for target in site.Ids do
-            do! asks site (target % 3L + 1L) target term
+            do! requestVote site (target % 3L + 1L) target term
 
-        let! _ = serves site site.Ids "after"
-        Expect.isLessThan (site.Node(leader).Group group).Term unreachable "the term"
+        let! _ = waitForWrite site site.Ids "after"
+        Expect.isLessThan (site.Node(leader).Group group).Term unreachableTerm "the term"
     }
 
 let tests =
@@ -83,22 +83,22 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ group ], quickDotNext)
+                  use site = new Site(directory.Path, 3, [ group ], fastDotNextOptions)
                   do! site.Start()
-                  let! _ = serves site site.Ids "before"
+                  let! _ = waitForWrite site site.Ids "before"
                   do! site.StopNode 3L
-                  let! leader = site.Leader(group, [ 1L; 2L ])
+                  let! leader = site.WaitForLeader(group, [ 1L; 2L ])
 
                   for _ in 1..5 do
                       let term = (site.Node(leader).Group group).Term
-                      do! asks site (3L - leader) leader (term + 1_000_000L)
+                      do! requestVote site (3L - leader) leader (term + 1_000_000L)
 
-                  let! leader = serves site [ 1L; 2L ] "meanwhile"
+                  let! leader = waitForWrite site [ 1L; 2L ] "meanwhile"
                   Expect.isGreaterThan (site.Node(leader).Group group).Term 5_000_000L "the others' term"
                   let revision = (site.Node(leader).Group group).Reader.Revision
-                  let! back = site.StartNode 3L
-                  do! soon ((back.Group group).WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
-                  let! _ = site.Leader(group, site.Ids)
+                  let! restarted = site.StartNode 3L
+                  do! await ((restarted.Group group).WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
+                  let! _ = site.WaitForLeader(group, site.Ids)
                   ()
               }
 
@@ -106,19 +106,19 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use site = new Site(directory.Path, 3, [ group ], quickDotNext)
+                  use site = new Site(directory.Path, 3, [ group ], fastDotNextOptions)
                   do! site.Start()
-                  let! _ = serves site site.Ids "before"
+                  let! _ = waitForWrite site site.Ids "before"
                   do! site.StopNode 3L
-                  let! leader = serves site [ 1L; 2L ] "without node 3"
+                  let! leader = waitForWrite site [ 1L; 2L ] "without node 3"
                   let term = (site.Node(leader).Group group).Term
                   do! site.StopNode 1L
                   do! site.StopNode 2L
                   let! _ = site.StartNode 3L
                   // Elections without a winner.
-                  do! asks site 2L 3L (term + 5L)
+                  do! requestVote site 2L 3L (term + 5L)
                   let! _ = site.StartNode 1L
-                  let! leader = site.Leader(group, [ 1L; 3L ])
+                  let! leader = site.WaitForLeader(group, [ 1L; 3L ])
                   Expect.equal leader 1L "the leader"
                   Expect.isGreaterThan (site.Node(leader).Group group).Term (term + 5L) "its term"
               }
@@ -127,27 +127,27 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Path, 3, quickDotNext)
+                  use fake = new GroupWithFakePeers(directory.Path, 3, fastDotNextOptions)
                   do! fake.Start()
-                  do! fake.Leads()
+                  do! fake.BecomeLeader()
                   let later = fake.Group.Term + 5L
                   let written = TaskCompletionSource()
                   let refusals = ref 0
 
                   let slow =
-                      { willing with
+                      { acceptingPeer with
                           Append =
                               fun request ->
                                   task {
                                       do! written.Task
                                       refusals.Value <- refusals.Value + 1
-                                      return AppendReply(later, HeartbeatResult.Rejected, last request)
+                                      return AppendReply(later, HeartbeatResult.Rejected, lastIndex request)
                                   } }
 
-                  fake.Plays(3L, slow)
+                  fake.SetPeer(3L, slow)
                   let! _ = put fake.Group "key" "1"
                   written.SetResult()
-                  do! soon (reaches fake.Group later)
+                  do! await (waitForTerm fake.Group later)
                   // Otherwise the leader hears of it only when the others happen to answer later.
                   Expect.isLessThan refusals.Value 10 "answers with the later term"
               }
@@ -156,27 +156,27 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Path, 3, quickDotNext)
+                  use fake = new GroupWithFakePeers(directory.Path, 3, fastDotNextOptions)
                   do! fake.Start()
-                  do! fake.Leads()
+                  do! fake.BecomeLeader()
 
                   let farAhead =
-                      { willing with
-                          Append = fun request -> Task.FromResult(AppendReply(1L <<< 62, HeartbeatResult.Rejected, last request)) }
+                      { acceptingPeer with
+                          Append = fun request -> Task.FromResult(AppendReply(1L <<< 62, HeartbeatResult.Rejected, lastIndex request)) }
 
                   let before = fake.Group.Term
                   // A leader goes by the first answer of a majority.
-                  fake.Plays(2L, farAhead)
-                  fake.Plays(3L, farAhead)
+                  fake.SetPeer(2L, farAhead)
+                  fake.SetPeer(3L, farAhead)
                   let late = propose fake.Group "late" "1"
 
                   while fake.Group.Term = before do
                       do! Task.Delay 5
 
-                  fake.Plays(2L, willing)
-                  fake.Plays(3L, willing)
-                  do! fake.Leads()
+                  fake.SetPeer(2L, acceptingPeer)
+                  fake.SetPeer(3L, acceptingPeer)
+                  do! fake.BecomeLeader()
                   let! _ = put fake.Group "after" "1"
-                  do! ended late
-                  Expect.isLessThan fake.Group.Term unreachable "the term"
+                  do! awaitCompletion late
+                  Expect.isLessThan fake.Group.Term unreachableTerm "the term"
               } ]

@@ -37,7 +37,7 @@ let private isBehaviour (output: string) =
 let private write (site: Site) (among: int64 list) =
     let rec go () =
         task {
-            let! leader = site.Leader(group, among)
+            let! leader = site.WaitForLeader(group, among)
             let! outcome = propose (site.Node(leader).Group group) "key" "value"
 
             match outcome.Result with
@@ -45,7 +45,7 @@ let private write (site: Site) (among: int64 list) =
             | result -> return result.Revision
         }
 
-    soonResult (go ())
+    awaitResult (go ())
 
 /// Writes, the loss of the leader, writes by another one, and the first one's return.
 let private record (directory: string) =
@@ -57,14 +57,14 @@ let private record (directory: string) =
             let! _ = write site site.Ids
             ()
 
-        let! leader = site.Leader(group, site.Ids)
+        let! leader = site.WaitForLeader(group, site.Ids)
         do! site.Crash leader
         let! _ = write site (List.except [ leader ] site.Ids)
         let! _ = site.StartNode leader
         let! revision = write site site.Ids
 
         for id in site.Ids do
-            do! soon ((site.Node(id).Group group).WaitForRevisionAsync(revision, Threading.CancellationToken.None).AsTask())
+            do! await ((site.Node(id).Group group).WaitForRevisionAsync(revision, Threading.CancellationToken.None).AsTask())
 
         for id in site.Ids do
             do! site.StopNode id
@@ -78,17 +78,17 @@ let private isPut (event: RaftTrace.Event) =
     | _ -> false
 
 /// The first acknowledgement of an entry, before what its node wrote.
-let private hurried (events: RaftTrace.Event list) =
-    let said =
+let private ackBeforeWrite (events: RaftTrace.Event list) =
+    let ack =
         events
         |> List.find (fun event ->
             match event.Act with
             | RaftTrace.Matched(_, _, index) -> index > 0L
             | _ -> false)
 
-    let rest = events |> List.filter (fun event -> event <> said)
-    let written = rest |> List.findIndex (fun event -> event.Node = said.Node && isPut event)
-    List.insertAt (written + 1) said rest
+    let rest = events |> List.filter (fun event -> event <> ack)
+    let written = rest |> List.findIndex (fun event -> event.Node = ack.Node && isPut event)
+    List.insertAt (written + 1) ack rest
 
 let tests =
     let behaviour =
@@ -101,7 +101,7 @@ let tests =
                 Expect.isTrue (isBehaviour (run directory.Path events)) "as it was"
                 let lost = events |> List.findIndex isPut
                 Expect.isFalse (isBehaviour (run directory.Path (List.removeAt lost events))) "without the first entry of all"
-                Expect.isFalse (isBehaviour (run directory.Path (hurried events))) "acknowledged before it was on disk"
+                Expect.isFalse (isBehaviour (run directory.Path (ackBeforeWrite events))) "acknowledged before it was on disk"
             }
 
     testList "Traces checked by TLC" [ Tier.medium behaviour ]

@@ -25,35 +25,35 @@ let private follower (terms: int64 list) =
         request.PreviousIndex = 0L
         || (request.PreviousIndex <= int64 log.Count && log[int request.PreviousIndex - 1] = request.PreviousTerm)
 
-    { willing with
+    { acceptingPeer with
         Append =
             fun request ->
                 if fits request then
                     let kept = int request.PreviousIndex
                     log.RemoveRange(kept, log.Count - kept)
                     log.AddRange(request.Entries |> Seq.map _.Term)
-                    accepts request
+                    acceptAll request
                 else
                     Task.FromResult(AppendReply(request.Term, HeartbeatResult.Rejected, int64 log.Count)) }
 
 /// No timeouts, except for leadership checks.
-let private confirmedSoon (limit: TimeSpan) =
+let private optionsWithCheckTimeout (limit: TimeSpan) =
     GroupOptions(
         Engine = DotNextEngine.Instance,
-        ElectionTimeout = untimed.ElectionTimeout,
-        MaxElectionTimeout = untimed.MaxElectionTimeout,
-        HeartbeatInterval = untimed.HeartbeatInterval,
-        VoteTimeout = untimed.VoteTimeout,
-        AppendTimeout = untimed.AppendTimeout,
-        LeaderTimeout = untimed.LeaderTimeout,
-        BarrierTimeout = limit,
-        FlushBytes = untimed.FlushBytes
+        ElectionTimeout = noTimerOptions.ElectionTimeout,
+        MaxElectionTimeout = noTimerOptions.MaxElectionTimeout,
+        HeartbeatInterval = noTimerOptions.HeartbeatInterval,
+        VoteTimeout = noTimerOptions.VoteTimeout,
+        AppendTimeout = noTimerOptions.AppendTimeout,
+        LeaderWaitTimeout = noTimerOptions.LeaderWaitTimeout,
+        ReadBarrierTimeout = limit,
+        FlushThresholdBytes = noTimerOptions.FlushThresholdBytes
     )
 
 let private fake path =
     task {
-        let fake = new GroupWithFakePeers(path, 3, untimed)
-        do! fake.Wrote(3L, [ for _ in 1..5 -> [||] ])
+        let fake = new GroupWithFakePeers(path, 3, noTimerOptions)
+        do! fake.SeedLog(3L, [ for _ in 1..5 -> [||] ])
         do! fake.Start()
         return fake
     }
@@ -78,9 +78,9 @@ let tests =
                   task {
                       use directory = new TemporaryDirectory()
                       use! fake = fake directory.Path
-                      fake.Plays(2L, follower terms)
-                      fake.Plays(3L, silent)
-                      do! soon (fake.Leads())
+                      fake.SetPeer(2L, follower terms)
+                      fake.SetPeer(3L, silent)
+                      do! await (fake.BecomeLeader())
                       do! writes fake
                   }
 
@@ -89,10 +89,10 @@ let tests =
               task {
                   use directory = new TemporaryDirectory()
                   use! fake = fake directory.Path
-                  fake.Plays(2L, follower [ 3L; 3L; 3L; 3L; 3L ])
-                  fake.Plays(3L, follower [ 3L; 3L; 3L; 3L; 3L ])
-                  do! soon (fake.Leads())
-                  fake.Plays(3L, silent)
+                  fake.SetPeer(2L, follower [ 3L; 3L; 3L; 3L; 3L ])
+                  fake.SetPeer(3L, follower [ 3L; 3L; 3L; 3L; 3L ])
+                  do! await (fake.BecomeLeader())
+                  fake.SetPeer(3L, silent)
                   do! writes fake
                   let! read = barrier fake.Group
                   Expect.isTrue read.Succeeded $"reads are confirmed: {read.Reason}"
@@ -103,7 +103,7 @@ let tests =
               task {
                   use directory = new TemporaryDirectory()
                   use! fake = fake directory.Path
-                  let goesOn = TaskCompletionSource()
+                  let resume = TaskCompletionSource()
                   let behind = follower [ 3L; 3L; 3L; 3L; 3L ]
                   let mutable messages = 0
 
@@ -112,27 +112,27 @@ let tests =
                           Append =
                               fun request ->
                                   task {
-                                      do! goesOn.Task
+                                      do! resume.Task
                                       messages <- messages + 1
                                       return! behind.Append request
                                   } }
 
-                  fake.Plays(2L, slow)
-                  fake.Plays(3L, follower [ 3L; 3L; 3L; 3L; 3L ])
-                  do! soon (fake.Leads())
+                  fake.SetPeer(2L, slow)
+                  fake.SetPeer(3L, follower [ 3L; 3L; 3L; 3L; 3L ])
+                  do! await (fake.BecomeLeader())
                   do! writes fake
-                  let asked = TaskCompletionSource()
+                  let requested = TaskCompletionSource()
 
                   let fallsSilent _ =
-                      asked.TrySetResult() |> ignore
+                      requested.TrySetResult() |> ignore
                       hangs
 
-                  fake.Plays(3L, { silent with Append = fallsSilent })
+                  fake.SetPeer(3L, { silent with Append = fallsSilent })
                   let late = put fake.Group "late" "value"
                   // The broadcast has started, and the other member has not received the previous ones.
-                  do! soon asked.Task
-                  goesOn.SetResult()
-                  let! revision = soonResult late
+                  do! await requested.Task
+                  resume.SetResult()
+                  let! revision = awaitResult late
                   Expect.equal revision 21L "two of three have it"
                   Expect.isLessThan messages 6 "one message answers all the rounds that had begun before it was sent"
               }
@@ -142,10 +142,10 @@ let tests =
               task {
                   use directory = new TemporaryDirectory()
                   use! fake = fake directory.Path
-                  do! soon (fake.Leads())
+                  do! await (fake.BecomeLeader())
                   let! _ = put fake.Group "before" "value"
-                  fake.Plays(2L, follower [ 3L; 3L; 3L; 3L; 3L ])
-                  fake.Plays(3L, silent)
+                  fake.SetPeer(2L, follower [ 3L; 3L; 3L; 3L; 3L ])
+                  fake.SetPeer(3L, silent)
                   let! revision = put fake.Group "after" "value"
                   Expect.equal revision 2L "behind what the others had"
               }
@@ -154,11 +154,11 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use fake = new GroupWithFakePeers(directory.Path, 3, confirmedSoon (TimeSpan.FromMilliseconds 100.))
+                  use fake = new GroupWithFakePeers(directory.Path, 3, optionsWithCheckTimeout (TimeSpan.FromMilliseconds 100.))
                   do! fake.Start()
-                  do! soon (fake.Leads())
-                  fake.Plays(2L, silent)
-                  fake.Plays(3L, silent)
+                  do! await (fake.BecomeLeader())
+                  fake.SetPeer(2L, silent)
+                  fake.SetPeer(3L, silent)
 
                   // The timeouts of the reader and of the leadership check that it shares expire together, in any order.
                   for attempt in 1..10 do

@@ -22,7 +22,7 @@ let private all = [ 1L; 2L; 3L ]
 type private Operator(directory: TemporaryDirectory) =
     let site = new HostedSite(directory.Path, 3L)
     let pathOf (copy: string) (id: int64) = directory.Sub $"copy-{copy}-{id}"
-    do site.HasHonestDisks <- false
+    do site.HasDurableDisks <- false
     member _.Site = site
 
     member _.Start(ids: int64 list) =
@@ -30,7 +30,7 @@ type private Operator(directory: TemporaryDirectory) =
             do! Task.WhenAll [| for id in ids -> (site.StartNode id :> Task) |]
 
             for id in ids do
-                let! _ = soonResult (site.StartGroup(id, group))
+                let! _ = awaitResult (site.StartGroup(id, group))
                 ()
         }
 
@@ -50,51 +50,51 @@ type private Operator(directory: TemporaryDirectory) =
             copyDirectory (pathOf copy id) (site.PathOf id)
 
     /// Puts so many keys through a node; the revision of the last one.
-    member _.Write(through: int64, what: string, count: int) =
+    member _.Write(viaNode: int64, what: string, count: int) =
         task {
             let mutable last = 0L
 
             for number in 1..count do
-                let! revision = put (site.Group(through, group)) $"{what}-{number}" what
+                let! revision = put (site.Group(viaNode, group)) $"{what}-{number}" what
                 last <- revision
 
             return last
         }
 
     /// Until all nodes serve the table, and with one history. What they hold then.
-    member _.Agree() =
+    member _.WaitForAgreement() =
         let last = ref []
 
-        let rec look () =
+        let rec poll () =
             task {
-                let states = [ for id in all -> site.Group(id, group).Withheld, site.Group(id, group).Status.Applied ]
+                let states = [ for id in all -> site.Group(id, group).UnavailableReason, site.Group(id, group).Status.Applied ]
                 last.Value <- [ for id in all -> site.Group(id, group).Status ]
 
                 match List.distinct states with
                 | [ null, applied ] -> return applied
                 | _ ->
                     do! Task.Delay 20
-                    return! look ()
+                    return! poll ()
             }
 
         task {
             let! agreed =
                 task {
                     try
-                        return! soonResult (look ())
+                        return! awaitResult (poll ())
                     with :? TimeoutException ->
                         return failtest $"the nodes do not agree: %A{last.Value}"
                 }
 
-            let rows = [ for id in all -> recordsOf (site.Group(id, group).Reader) ]
+            let rows = [ for id in all -> recordsHash (site.Group(id, group).Reader) ]
             Expect.hasLength (List.distinct rows) 1 "content"
             return agreed
         }
 
     /// What nodes say that the site has lost: the node, the first revision and the last one.
-    member _.Lost =
+    member _.LostRevisions =
         [ for id in all do
-              for state in site.Node(id).Host.Replaced do
+              for state in site.Node(id).Host.ReplacedCopies do
                   let history = state.History
 
                   Expect.hasLength
@@ -112,14 +112,14 @@ let private copied (operator: Operator) elections =
     task {
         do! operator.Start all
         let! before = operator.Write(1L, "before", 10)
-        let! _ = operator.Agree()
+        let! _ = operator.WaitForAgreement()
         do! operator.Stop all
         operator.Copy("old", all)
 
         for election in 1..elections do
             do! operator.Start all
             let! _ = operator.Write(1L, $"later-{election}", 10 / elections)
-            let! _ = operator.Agree()
+            let! _ = operator.WaitForAgreement()
             do! operator.Stop all
 
         return before
@@ -142,10 +142,10 @@ let private majority elections =
                 outcome.Succeeded
                 $"a linearizable read on node 1: {outcome.Reason}; %A{[ for id in all -> operator.Site.Group(id, group).Status ]}"
 
-            let! agreed = operator.Agree()
+            let! agreed = operator.WaitForAgreement()
             let newest = get (operator.Site.Group(1L, group)) "after-5"
 
-            match operator.Lost with
+            match operator.LostRevisions with
             | [ 1L, first, last ] ->
                 Expect.equal newest (Some("after", before + 5L)) "written after the copies were put back"
                 Expect.equal (first, last) (before + 1L, before + 10L) "revisions that are lost"
@@ -162,10 +162,10 @@ let private oneOfThree =
             use directory = new TemporaryDirectory()
             use operator = new Operator(directory)
             // To the specification this is a node with a new disk.
-            operator.Site.HasHonestDisks <- true
+            operator.Site.HasDurableDisks <- true
             do! operator.Start all
             let! _ = operator.Write(1L, "before", 10)
-            let! _ = operator.Agree()
+            let! _ = operator.WaitForAgreement()
             do! operator.Stop all
             operator.Copy("old", [ 3L ])
             // Node 2 is away.
@@ -176,33 +176,33 @@ let private oneOfThree =
             // Without node 1 nothing may go on: it alone has everything.
             do! operator.Site.StartNode 2L
             let returning = operator.Site.StartNode 3L
-            do! operator.Site.WaitsFor(3L, "is a copy")
+            do! operator.Site.WaitForProgress(3L, "is a copy")
             do! operator.Site.StartNode 1L
             do! returning
-            let! started = Task.WhenAll [| for id in all -> soonResult (operator.Site.StartGroup(id, group)) |]
+            let! started = Task.WhenAll [| for id in all -> awaitResult (operator.Site.StartGroup(id, group)) |]
             Expect.hasLength started 3 "groups"
-            let! agreed = operator.Agree()
+            let! agreed = operator.WaitForAgreement()
             Expect.equal agreed.Revision last "everything that was acknowledged"
-            Expect.isEmpty operator.Lost "lost"
+            Expect.isEmpty operator.LostRevisions "lost"
         }
 
-let private minority isNoticed =
-    taskCase $"on one of three nodes, which the node notices: {isNoticed}: nothing is lost while the others are there"
+let private minority isDetected =
+    taskCase $"on one of three nodes, which the node notices: {isDetected}: nothing is lost while the others are there"
     <| fun () ->
         task {
             use directory = new TemporaryDirectory()
             use operator = new Operator(directory)
-            operator.Site.HasHonestDisks <- isNoticed
+            operator.Site.HasDurableDisks <- isDetected
             let! _ = copied operator 1
             operator.Restore("old", [ 3L ])
             // As if a volume had been put back, with the file system on it.
-            if not isNoticed then File.Delete(Path.Combine(operator.Site.PathOf 3L, "place"))
+            if not isDetected then File.Delete(Path.Combine(operator.Site.PathOf 3L, "place"))
             do! operator.Start [ 1L; 2L ]
             let! last = operator.Write(1L, "after", 5)
             do! operator.Start [ 3L ]
-            let! agreed = operator.Agree()
+            let! agreed = operator.WaitForAgreement()
             Expect.equal agreed.Revision last "the newest revision"
-            Expect.isEmpty operator.Lost "lost"
+            Expect.isEmpty operator.LostRevisions "lost"
         }
 
 let private differentMoments =
@@ -216,7 +216,7 @@ let private differentMoments =
             for id in all do
                 do! operator.Start all
                 let! _ = operator.Write(id, $"moment-{id}", 5)
-                let! _ = operator.Agree()
+                let! _ = operator.WaitForAgreement()
                 do! operator.Stop all
                 operator.Copy("moment", [ id ])
 
@@ -227,7 +227,7 @@ let private differentMoments =
             let! _ = operator.Write(List.head order, "after", 5)
             do! operator.Start(List.skip 2 order)
             let! last = operator.Write(List.last order, "end", 1)
-            let! agreed = operator.Agree()
+            let! agreed = operator.WaitForAgreement()
             Expect.equal agreed.Revision last "the newest revision"
         }
 
@@ -236,24 +236,27 @@ let private laterEntries =
     <| fun () ->
         task {
             use directory = new TemporaryDirectory()
-            use fake = new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.untimed)
-            do! fake.Wrote(1L, [ [||]; [||] ])
+
+            use fake =
+                new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.noTimerOptions)
+
+            do! fake.SeedLog(1L, [ [||]; [||] ])
             do! fake.Start()
             let! _ = fake.Append(2L, 1L, (0L, 0L), 0L, [])
             let! first = barrier fake.Group
             Expect.isTrue first.Succeeded "the first read"
             let! _ = fake.Append(2L, 1L, (2L, 1L), 2L, [])
-            do! soon (fake.Applied 2L)
+            do! await (fake.WaitForApplied 2L)
             fake.LeaderApplied <- 2L
             let! second = barrier fake.Group
             Expect.isTrue second.Succeeded "the second read"
-            Expect.equal fake.Compared [ 0L; 2L ] "applied indexes that were compared"
+            Expect.equal fake.ComparedIndexes [ 0L; 2L ] "applied indexes that were compared"
             let! _ = fake.Append(2L, 1L, (2L, 1L), 3L, [ 1L, [||] ])
-            do! soon (fake.Applied 3L)
+            do! await (fake.WaitForApplied 3L)
             fake.LeaderApplied <- 3L
             let! third = barrier fake.Group
             Expect.isTrue third.Succeeded "the third read"
-            Expect.equal fake.Compared [ 0L; 2L ] "what came from the leader is the leader's"
+            Expect.equal fake.ComparedIndexes [ 0L; 2L ] "what came from the leader is the leader's"
         }
 
 let private failedFetch =
@@ -261,16 +264,19 @@ let private failedFetch =
     <| fun () ->
         task {
             use directory = new TemporaryDirectory()
-            use fake = new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.untimed)
+
+            use fake =
+                new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.noTimerOptions)
+
             do! fake.Start()
             let! _ = fake.Append(2L, 2L, (0L, 0L), 1L, [ 1L, [||] ])
-            do! soon (fake.Applied 1L)
+            do! await (fake.WaitForApplied 1L)
             // The leader now claims another term for the committed entry.
             let! append = Task.WhenAny [| fake.Append(2L, 2L, (1L, 2L), 1L, []) |]
             Expect.isTrue append.IsFaulted "the message is refused"
-            let! first = soonResult (fake.Needs.ReadAsync().AsTask())
-            Expect.isTrue (fake.Group.CheckHistory(TimeProvider.System.GetTimestamp())) "a check is pending"
-            let! second = soonResult (fake.Needs.ReadAsync().AsTask())
+            let! first = awaitResult (fake.SnapshotRequests.ReadAsync().AsTask())
+            Expect.isTrue (fake.Group.CheckDivergenceIfDue(TimeProvider.System.GetTimestamp())) "a check is pending"
+            let! second = awaitResult (fake.SnapshotRequests.ReadAsync().AsTask())
             Expect.equal second first "the request"
         }
 
@@ -283,11 +289,11 @@ let private needlessFetch =
             let site = operator.Site
             do! operator.Start all
             let! _ = operator.Write(1L, "before", 1)
-            let! _ = operator.Agree()
+            let! _ = operator.WaitForAgreement()
             // As if it had been elected during the fetch.
-            let! node = site.Leader(group, all)
+            let! node = site.WaitForLeader(group, all)
             let before = site.Table(node, group)
-            site.Node(node).Host.Context.NeedSnapshot.Invoke(SnapshotNeed(group, node % 3L + 1L, 0L, IsOtherHistory = true))
+            site.Node(node).Host.Context.RequestSnapshot.Invoke(SnapshotCatchUpRequest(group, node % 3L + 1L, 0L, HasDiverged = true))
 
             let restarted =
                 task {
@@ -295,9 +301,9 @@ let private needlessFetch =
                         do! Task.Delay 10
                 }
 
-            do! soon restarted
-            Expect.isNull (site.Group(node, group).Withheld) "why it is not served"
-            Expect.isEmpty (site.Node(node).Host.Replaced) "replaced states"
+            do! await restarted
+            Expect.isNull (site.Group(node, group).UnavailableReason) "why it is not served"
+            Expect.isEmpty (site.Node(node).Host.ReplacedCopies) "replaced states"
         }
 
 let tests =

@@ -19,17 +19,17 @@ open Regatta.Tables.Tests.NodeGroups
 
 let private second = TimeSpan.FromSeconds 1.
 
-let private jobOf (time: FakeTimeProvider) (work: CancellationToken -> Task<bool>) =
+let private createJob (time: FakeTimeProvider) (work: CancellationToken -> Task<bool>) =
     new BackgroundJob(second, Func<_, _> work, time, NullLogger.Instance)
 
 /// Number of runs in ten seconds after two calls of Schedule. The work gets the job and the number of its run.
-let private runsOf (work: BackgroundJob -> int -> bool) =
+let private countRuns (work: BackgroundJob -> int -> bool) =
     let time = FakeTimeProvider()
     let runs = ref 0
     let self = ref None
 
     let job =
-        jobOf time (fun _ ->
+        createJob time (fun _ ->
             runs.Value <- runs.Value + 1
             Task.FromResult(work (Option.get self.Value) runs.Value))
 
@@ -47,19 +47,19 @@ let private runsOf (work: BackgroundJob -> int -> bool) =
 let tests =
     testList
         "background jobs"
-        [ testCase "a job that is scheduled twice runs once" (fun () -> Expect.equal (runsOf (fun _ _ -> false)) 1 "runs")
+        [ testCase "a job that is scheduled twice runs once" (fun () -> Expect.equal (countRuns (fun _ _ -> false)) 1 "runs")
 
-          testCase "a job runs as long as it asks for it" (fun () -> Expect.equal (runsOf (fun _ run -> run < 3)) 3 "runs")
+          testCase "a job runs as long as it asks for it" (fun () -> Expect.equal (countRuns (fun _ run -> run < 3)) 3 "runs")
 
           testCase "a job that has failed runs again" (fun () ->
-              Expect.equal (runsOf (fun _ run -> if run = 1 then failwith "a bug" else false)) 2 "runs")
+              Expect.equal (countRuns (fun _ run -> if run = 1 then failwith "a bug" else false)) 2 "runs")
 
           testCase "a job that is scheduled while it runs, runs again" (fun () ->
               let work (job: BackgroundJob) run =
                   if run = 1 then job.Schedule()
                   false
 
-              Expect.equal (runsOf work) 2 "runs")
+              Expect.equal (countRuns work) 2 "runs")
 
           taskCase "disposal cancels the run of a job and waits for it"
           <| fun () ->
@@ -69,17 +69,17 @@ let tests =
                   let ended = TaskCompletionSource<bool>()
 
                   let job =
-                      jobOf time (fun token ->
+                      createJob time (fun token ->
                           token.Register(fun () -> cancelled.SetResult()) |> ignore
                           ended.Task)
 
                   job.Schedule()
                   time.Advance second
                   let disposed = job.DisposeAsync().AsTask()
-                  do! soon cancelled.Task
+                  do! await cancelled.Task
                   Expect.isFalse disposed.IsCompleted "the run has not ended"
                   ended.SetResult true
-                  do! soon disposed
+                  do! await disposed
               }
 
           taskCase "a table that has become idle is flushed, and its changelog is compacted by age"
@@ -91,7 +91,7 @@ let tests =
                   let limits = ChangelogLimits(Nullable(), Nullable(), TimeSpan.FromMinutes 20.)
                   let options = GroupHostOptions(Log = smallLog, Changelog = limits)
                   use! host = GroupHost.OpenAsync(data, options, NullLoggerFactory.Instance, time)
-                  let! group = soonResult (host.StartAsync(GroupSpec(7L, "t", Incarnation(history, 7L)), CancellationToken.None).AsTask())
+                  let! group = awaitResult (host.StartAsync(GroupSpec(7L, "t", Incarnation(history, 7L)), CancellationToken.None).AsTask())
                   let! _ = put group "a" "1"
 
                   let isDone () =

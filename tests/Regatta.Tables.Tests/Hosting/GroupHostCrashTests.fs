@@ -27,7 +27,7 @@ let private crashes =
 
                 for pass in 1..4 do
                     let name = $"seed {Seed.current}, run {run}, life {pass}"
-                    let options = GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushBytes = 50_000L))
+                    let options = GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushThresholdBytes = 50_000L))
                     use node = new Node(directory.Path, options)
                     let! groups = Task.WhenAll [| for id in ids -> node.Start id |]
 
@@ -62,10 +62,10 @@ let private crashes =
                                for group in groups -> writer number group |]
 
                     while acknowledged.Count < enough do
-                        do! soon (node.Host.MaintainAsync())
+                        do! await (node.Host.MaintainAsync())
 
                     crash node
-                    let! _ = soonResult (Task.WhenAll writers)
+                    let! _ = awaitResult (Task.WhenAll writers)
                     ()
         }
 

@@ -22,7 +22,7 @@ open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups
 
 /// Runs a node, writes one put to group 10001, and stops it cleanly.
-let private oneRun (directory: TemporaryDirectory) =
+let private runOnce (directory: TemporaryDirectory) =
     task {
         use node = new Node(directory.Path)
         let! group = node.Start 10001L
@@ -31,11 +31,11 @@ let private oneRun (directory: TemporaryDirectory) =
     }
 
 /// Tables are only flushed when a test requests it.
-let private littleMemory =
+let private lowMemoryOptions =
     GroupHostOptions(
         Log = smallLog,
         Storage = StorageOptions(WriteBufferBytes = (4L <<< 20)),
-        MemoryInterval = TimeSpan.FromHours 1.,
+        MemtableCheckInterval = TimeSpan.FromHours 1.,
         MaintenanceInterval = TimeSpan.FromHours 1.
     )
 
@@ -72,7 +72,7 @@ let private lifecycle =
               task {
                   use directory = new TemporaryDirectory()
 
-                  do! oneRun directory
+                  do! runOnce directory
 
                   use node = new Node(directory.Path)
                   let other = GroupSpec(10001L, "table", Incarnation(history, 99L))
@@ -148,7 +148,7 @@ let private lifecycle =
                   use path = new TemporaryDirectory()
                   use directory = NodeDirectory.Open(path.Path, NodeRole.Follower, 1L, Nullable history)
                   do! StoredEntries.withStore directory.LogPath (fun store -> StoredEntries.fill store 7L 4 100_000)
-                  let following = GroupHostOptions(Log = smallLog, ExpectAgain = Action<int64 array> ignore)
+                  let following = GroupHostOptions(Log = smallLog, RecordUpstreamCatchUpNeeded = Action<int64 array> ignore)
                   let start () = GroupHost.OpenAsync(directory, following, NullLoggerFactory.Instance, TimeProvider.System)
                   use! host = start ()
 
@@ -157,11 +157,11 @@ let private lifecycle =
                       file.Write(ReadOnlySpan "rotten"B))
 
                   Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (host.Context.Log.Verify())) "the check"
-                  let! cause = soonResult host.Failure
+                  let! cause = awaitResult host.FatalFailure
                   Expect.stringContains cause "it then repairs the log" "why it stops"
                   do! host.DisposeAsync()
                   use! _repaired = start ()
-                  Expect.sequenceEqual (directory.Repairs.Recent DateTimeOffset.UtcNow) [ "the Raft log" ] "the repairs"
+                  Expect.sequenceEqual (directory.Repairs.GetRecent DateTimeOffset.UtcNow) [ "the Raft log" ] "the repairs"
               }
 
           taskCase "a drop that a crash interrupted is completed, and the group cannot be started"
@@ -169,22 +169,22 @@ let private lifecycle =
               task {
                   use directory = new TemporaryDirectory()
 
-                  do! oneRun directory
+                  do! runOnce directory
 
                   do!
                       task {
                           // The log is gone, the crash came before the directory went.
                           use failStop = new FailStop()
                           use log = openStore (directory.Sub "log") failStop None
-                          do! soon (log.DropAsync 10001L)
+                          do! await (log.DropAsync 10001L)
                       }
 
                   use node = new Node(directory.Path)
-                  Expect.sequenceEqual node.Host.OnDisk [ 10001L ] "it is still seen"
+                  Expect.sequenceEqual node.Host.GroupsOnDisk [ 10001L ] "it is still seen"
                   let! cause = refusal (fun () -> node.Start 10001L)
                   Expect.stringContains cause.Message "already at" "the state does not start without its log"
-                  do! soon (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
-                  Expect.isEmpty node.Host.OnDisk "completed"
+                  do! await (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
+                  Expect.isEmpty node.Host.GroupsOnDisk "completed"
               }
 
           taskCase "a snapshot that was fetched for a group is deleted when the group is dropped after a restart"
@@ -203,12 +203,12 @@ let private lifecycle =
                       File.WriteAllText(Path.Combine(parts.FullName, "000001.sst"), "a part")
 
                   use node = new Node(directory.Path)
-                  Expect.sequenceEqual node.Host.OnDisk [ 10001L; 10002L ] "found"
+                  Expect.sequenceEqual node.Host.GroupsOnDisk [ 10001L; 10002L ] "found"
 
                   for group in [ 10001L; 10002L ] do
-                      do! soon (node.Host.DropAsync(group, CancellationToken.None).AsTask())
+                      do! await (node.Host.DropAsync(group, CancellationToken.None).AsTask())
 
-                  Expect.isEmpty node.Host.OnDisk "dropped"
+                  Expect.isEmpty node.Host.GroupsOnDisk "dropped"
                   Expect.isEmpty (Directory.GetFileSystemEntries(directory.Sub "snapshots")) "and gone"
               }
 
@@ -216,7 +216,7 @@ let private lifecycle =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  let eager = GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushBytes = 1L))
+                  let eager = GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushThresholdBytes = 1L))
 
                   do!
                       task {
@@ -235,7 +235,7 @@ let private lifecycle =
                           use node = new Node(directory.Path, eager)
                           let! group = node.Start 10001L
                           Expect.equal group.Reader.Revision 10L "all of it, from the log"
-                          do! soon (node.Host.MaintainAsync())
+                          do! await (node.Host.MaintainAsync())
                           Expect.equal group.Status.FirstIndex (group.Status.LastIndex + 1L) "now the log is cut"
                       }
 
@@ -250,14 +250,14 @@ let private lifecycle =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use node = new Node(directory.Path, littleMemory)
+                  use node = new Node(directory.Path, lowMemoryOptions)
                   let! groups = fill node
-                  do! soon (node.Host.Maintenance.FlushMemtablesAsync())
+                  do! await (node.Host.Maintenance.FlushMemtablesAsync())
                   let flushed = [ for group in groups -> group.Status.FlushedIndex > 1L ]
                   Expect.isTrue (List.exists id (List.take 2 flushed)) "a full table is flushed"
                   Expect.equal (List.skip 2 flushed) (List.replicate 8 false) "tables with little in them are not"
                   let again = [ for group in groups -> group.Status.FlushedIndex ]
-                  do! soon (node.Host.Maintenance.FlushMemtablesAsync())
+                  do! await (node.Host.Maintenance.FlushMemtablesAsync())
                   Expect.equal [ for group in groups -> group.Status.FlushedIndex ] again "once there is room nothing is flushed"
               }
 
@@ -265,10 +265,10 @@ let private lifecycle =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use node = new Node(directory.Path, littleMemory)
+                  use node = new Node(directory.Path, lowMemoryOptions)
                   let! groups = fill node
                   crash node
-                  do! soon (Task.Run<unit>(fun () -> task { do! node.Host.Maintenance.FlushMemtablesAsync() }))
+                  do! await (Task.Run<unit>(fun () -> task { do! node.Host.Maintenance.FlushMemtablesAsync() }))
                   Expect.all groups (fun group -> group.Status.FlushedIndex <= 1L) "nothing is flushed once the node has failed"
               }
 
@@ -289,9 +289,9 @@ let private lifecycle =
                   use directory = new TemporaryDirectory()
                   use node = new Node(directory.Path)
                   let! group = node.Start 10001L
-                  Expect.isFalse node.Host.Failure.IsCompleted "all is well"
+                  Expect.isFalse node.Host.FatalFailure.IsCompleted "all is well"
                   crash node
-                  let! cause = soonResult node.Host.Failure
+                  let! cause = awaitResult node.Host.FatalFailure
                   Expect.stringContains cause "a test crashes the node" "the cause"
                   let! outcome = propose group "a" "1"
                   Expect.equal outcome.Failure GroupFailure.Stopped "nothing is taken"

@@ -52,8 +52,8 @@ let private basics =
                       let! _ = put group "key" "harmless"
                       Expect.isNonEmpty (Secrets.filesWith secret directory.Path) "files with the secret"
 
-                      while not (purges.PurgedThrough 10001L).HasValue do
-                          do! soon (purges.PurgeAsync(10001L, 2L, CancellationToken.None))
+                      while not (purges.GetPurgedRevision 10001L).HasValue do
+                          do! await (purges.PurgeAsync(10001L, 2L, CancellationToken.None))
 
                       Expect.isEmpty (Secrets.filesWith secret directory.Path) "files with the secret"
               }
@@ -76,7 +76,7 @@ let private basics =
                       }
 
                   use node = new Node(directory.Path)
-                  Expect.sequenceEqual node.Host.OnDisk [ 10001L ] "found on disk"
+                  Expect.sequenceEqual node.Host.GroupsOnDisk [ 10001L ] "found on disk"
                   let! group = node.Start 10001L
                   let applied = group.Status.Applied
                   Expect.equal (applied.Revision, applied.Chain) (before.Applied.Revision, before.Applied.Chain) "the same state"
@@ -90,13 +90,13 @@ let private basics =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  let everyPut = GroupOptions(FlushBytes = 1L)
+                  let everyPut = GroupOptions(FlushThresholdBytes = 1L)
                   use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, Groups = everyPut))
                   let! group = node.Start 10001L
 
                   for i in 100..139 do
                       let! _ = put group $"key{i}" "value"
-                      do! soon (node.Host.MaintainAsync())
+                      do! await (node.Host.MaintainAsync())
 
                   Expect.equal group.Status.FlushedIndex group.Status.LastIndex "all is flushed"
                   let files = Directory.GetFiles(directory.Sub "tables", "*.sst", SearchOption.AllDirectories)
@@ -116,7 +116,7 @@ let private basics =
                       | _ -> ())
 
                   let! _ = node.Start 10001L
-                  let! id = soonResult led.Task
+                  let! id = awaitResult led.Task
                   Expect.equal id 10001L "the group"
               }
 
@@ -129,9 +129,9 @@ let private basics =
                   let! second = node.Start 10002L
                   let! _ = put first "a" "1"
                   let! _ = put second "b" "2"
-                  do! soon (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
-                  do! soon (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
-                  Expect.sequenceEqual node.Host.OnDisk [ 10002L ] "what is left"
+                  do! await (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
+                  do! await (node.Host.DropAsync(10001L, CancellationToken.None).AsTask())
+                  Expect.sequenceEqual node.Host.GroupsOnDisk [ 10002L ] "what is left"
                   Expect.equal (Seq.length node.Host.Groups.Slots) 1 "the host remembers nothing of the dropped group"
                   Expect.isFalse (Directory.Exists(directory.Sub "tables/10001")) "the directory is gone"
                   let! outcome = propose first "a" "2"
@@ -153,20 +153,20 @@ let private many =
                       task {
                           use node = new Node(directory.Path)
                           let! groups = Task.WhenAll [| for id in ids -> node.Start id |]
-                          let before = node.Host.Context.Log.GroupCommits
+                          let before = node.Host.Context.Log.GroupCommitCount
 
                           for round in 1..rounds do
                               let! revisions = Task.WhenAll [| for group in groups -> put group "key" $"{group.GroupId}/{round}" |]
                               Expect.allEqual revisions (int64 round) "each table counts for itself"
 
-                          let synced = node.Host.Context.Log.GroupCommits - before
+                          let synced = node.Host.Context.Log.GroupCommitCount - before
                           // How many fewer is the disk's affair; LogStoreTests has what waits go together.
                           Expect.isLessThan synced (int64 (rounds * 100)) "fewer syncs than puts"
                           crash node
                       }
 
                   use node = new Node(directory.Path)
-                  Expect.sequenceEqual node.Host.OnDisk ids "all are found"
+                  Expect.sequenceEqual node.Host.GroupsOnDisk ids "all are found"
                   let! groups = Task.WhenAll [| for id in ids -> node.Start id |]
 
                   for group in groups do

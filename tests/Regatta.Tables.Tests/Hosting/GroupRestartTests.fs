@@ -20,26 +20,26 @@ open Regatta.Tables.Tests.NodeGroups
 let private options =
     GroupHostOptions(
         Log = smallLog,
-        Groups = GroupOptions(Engine = DotNextEngine.Instance, StallTimeout = TimeSpan.Zero),
+        Groups = GroupOptions(Engine = DotNextEngine.Instance, ReplicationStallTimeout = TimeSpan.Zero),
         MaintenanceInterval = TimeSpan.FromHours 1.
     )
 
 /// DotNext's loop ends when the commit of an entry throws, and nothing tells.
 let private killLoop (group: TableGroup) =
     task {
-        let onCommit = nonNull group.Entries.OnCommit
+        let onCommit = nonNull group.Log.OnCommit
         let died = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
-        group.Entries.OnCommit <-
+        group.Log.OnCommit <-
             fun () ->
                 died.TrySetResult() |> ignore
                 raise (InvalidOperationException "a bug")
 
         let lost = propose group "lost" "1"
-        do! soon died.Task
-        group.Entries.OnCommit <- onCommit
+        do! await died.Task
+        group.Log.OnCommit <- onCommit
         onCommit.Invoke()
-        let! outcome = soonResult lost
+        let! outcome = awaitResult lost
         return outcome
     }
 
@@ -47,18 +47,18 @@ let private stalled (node: Node) (group: ITableGroup) =
     task {
         let dead = nonNull (node.Host.Groups.Find group.GroupId)
         let! _ = killLoop dead
-        let last = dead.Entries.Last
+        let last = dead.Log.LastIndex
         let stuck = propose group "stuck" "1"
 
         do!
-            soon (
+            await (
                 Task.Run(fun () ->
-                    while dead.Entries.Last = last do
+                    while dead.Log.LastIndex = last do
                         Thread.Yield() |> ignore)
             )
 
-        do! soon (dead.Entries.DurableAt(last + 1L))
-        do! soon (node.Host.MaintainAsync())
+        do! await (dead.Log.GetSyncTask(last + 1L))
+        do! await (node.Host.MaintainAsync())
         return dead, stuck
     }
 
@@ -71,10 +71,10 @@ let private restarted =
             let! group = node.Start 7L
             let! _ = put group "before" "1"
             let! dead, stuck = stalled node group
-            do! soon (node.Host.MaintainAsync())
+            do! await (node.Host.MaintainAsync())
 
             Expect.isFalse (Object.ReferenceEquals(node.Host.Groups.Find 7L, dead)) "the group was replaced"
-            let! outcome = soonResult stuck
+            let! outcome = awaitResult stuck
             // It was in the log, which the group that came after it took over.
             Expect.equal outcome.Failure GroupFailure.Unknown "the callers of the dead one are told"
             Expect.isNull group.Fault "no fault"
@@ -96,14 +96,14 @@ let private restartedBesideReads =
             let! _ = stalled node group
             let reader = group.Reader
             use view = reader.OpenView()
-            do! soon (node.Host.MaintainAsync())
+            do! await (node.Host.MaintainAsync())
             let! revision = put group "after" "2"
-            Expect.isFalse view.Ending.IsCancellationRequested "the view is not asked to end"
+            Expect.isFalse view.Closing.IsCancellationRequested "the view is not asked to end"
             let found, _, _ = view.TryGet(Text.Encoding.UTF8.GetBytes "before")
             Expect.isTrue found "nor closed"
             Expect.equal reader.Revision revision "a reader of the former group sees what the new one writes"
             Expect.equal (get group "after") (Some("2", revision)) "it works"
-            Expect.isFalse node.Host.Failure.IsCompleted "and the node has not failed"
+            Expect.isFalse node.Host.FatalFailure.IsCompleted "and the node has not failed"
         }
 
 let tests = testList "GroupHost" [ testList "supervision" [ restarted; restartedBesideReads ] ]

@@ -21,18 +21,18 @@ open Regatta.Tables.Tests.NodeGroups
 open Regatta.Tables.Tests.SnapshotFixtures
 open Regatta.Tables.Tests.RemoteSite
 
-let private farAhead () =
+let private remoteFarAhead () =
     let remote = new RemoteSite(incarnation, Seed.current)
     remote.Write 30
     remote
 
 /// Maintenance only runs when a test requests it, so replaced states stay on disk until then.
-let private unticked path = new Node(path, GroupHostOptions(Log = smallLog, MaintenanceInterval = TimeSpan.FromHours 1.))
+let private nodeWithoutTimer path = new Node(path, GroupHostOptions(Log = smallLog, MaintenanceInterval = TimeSpan.FromHours 1.))
 
 /// A node whose table has a few revisions, not flushed.
-let private begun (path: string) =
+let private nodeWithWrites (path: string) =
     task {
-        let node = unticked path
+        let node = nodeWithoutTimer path
         let! table = node.Start group
 
         for number in 1..5 do
@@ -43,15 +43,15 @@ let private begun (path: string) =
     }
 
 /// The disk at three moments: staged, applied, and what the installation was, with its place in the log.
-let private moments (directory: TemporaryDirectory) (remote: RemoteSite) =
+let private crashImages (directory: TemporaryDirectory) (remote: RemoteSite) =
     task {
         let path = directory.Sub "node"
-        let! node, _ = begun path
-        let! install = fake node.Host group remote CancellationToken.None
+        let! node, _ = nodeWithWrites path
+        let! install = stage node.Host group remote CancellationToken.None
         crash node
         do! (node :> IAsyncDisposable).DisposeAsync()
         copyDirectory path (directory.Sub "staged")
-        let node = unticked path
+        let node = nodeWithoutTimer path
         let! table = node.Start group
         let! outcome = propose table install
         Expect.equal outcome (true, remote.Applied.Revision) "carried out"
@@ -72,7 +72,7 @@ let private expectInstalled (what: string) (remote: RemoteSite) (applied: Applie
             let! table = node.Start group
 
             if run = 1 then
-                Expect.equal (recordsOf table.Reader) (recordsOf remote.Store) $"{what}: content"
+                Expect.equal (recordsHash table.Reader) (recordsHash remote.Store) $"{what}: content"
                 Expect.equal table.Status.Applied.Chain remote.Applied.Chain $"{what}: history"
 
                 // Includes the new leader's first entry.
@@ -87,7 +87,7 @@ let private expectInstalled (what: string) (remote: RemoteSite) (applied: Applie
             let! next = put table "after" "it"
             revision <- revision + 1L
             Expect.equal next revision $"{what}: the next one"
-            do! soon (node.Host.MaintainAsync())
+            do! await (node.Host.MaintainAsync())
             Expect.hasLength (Directory.GetDirectories(Path.Combine(path, "tables/10001"))) 1 $"{what}: one state is left"
             crash node
     }
@@ -99,10 +99,12 @@ let private crashes =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! install, applied = moments directory remote
-                  let snapshot path = (TableStates(Path.Combine(path, "tables/10001"))).PathOf install.Files
-                  let rebase path = using (environment ()) (fun env -> TableStore.Rebase(path, applied.Index, applied.Term, env))
+                  use remote = remoteFarAhead ()
+                  let! install, applied = crashImages directory remote
+                  let snapshot path = (TableCopyStore(Path.Combine(path, "tables/10001"))).PathOf install.FilesHash
+
+                  let rebase path =
+                      using (environment ()) (fun env -> TableStore.SetAppliedIndexAndTerm(path, applied.Index, applied.Term, env))
 
                   /// The log has the entry and names the former state.
                   let before path (change: string -> unit) =
@@ -112,10 +114,10 @@ let private crashes =
                           copyDirectory (directory.Sub "staged/tables") (Path.Combine(path, "tables"))
                           use failStop = new FailStop()
                           use log = openStore (Path.Combine(path, "log")) failStop None
-                          let hard = log.ReadHardState(group).Value
-                          Expect.equal hard.State install.Files "the switch is undone"
-                          let former = HardState(hard.Term, hard.Vote, hard.SnapshotIndex, hard.SnapshotTerm)
-                          do! enqueue log [ LogOp.Put(group, former) ]
+                          let hardState = log.ReadHardState(group).Value
+                          Expect.equal hardState.TableCopyId install.FilesHash "the switch is undone"
+                          let previous = HardState(hardState.Term, hardState.Vote, hardState.SnapshotIndex, hardState.SnapshotTerm)
+                          do! enqueue log [ LogOp.Put(group, previous) ]
                           change (snapshot path)
                       }
 
@@ -153,14 +155,14 @@ let private crashes =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! install, _ = moments directory remote
-                  let reads = remote.Reads
+                  use remote = remoteFarAhead ()
+                  let! install, _ = crashImages directory remote
+                  let reads = remote.ReadCount
                   use node = new Node(directory.Sub "staged")
                   let! table = node.Start group
                   Expect.equal table.Reader.Revision 5L "not installed"
-                  let! again = fake node.Host group remote CancellationToken.None
-                  Expect.equal (again, remote.Reads) (install, reads) "found"
+                  let! again = stage node.Host group remote CancellationToken.None
+                  Expect.equal (again, remote.ReadCount) (install, reads) "found"
               } ]
 
 let private refusals =
@@ -169,45 +171,45 @@ let private refusals =
     /// A node that proposes an installation, which `change` makes one that cannot be carried out: it is not acknowledged, and the node stops.
     let stops path (remote: RemoteSite) (change: Node -> InstallCommand -> InstallCommand) (message: string) =
         task {
-            let! node, table = begun path
+            let! node, table = nodeWithWrites path
             use _ = node
-            let! install = fake node.Host group remote CancellationToken.None
-            let! outcome = soonResult (table.ProposeAsync(change node install, CancellationToken.None).AsTask())
+            let! install = stage node.Host group remote CancellationToken.None
+            let! outcome = awaitResult (table.ProposeAsync(change node install, CancellationToken.None).AsTask())
             Expect.isNull outcome.Result "not acknowledged"
-            let! cause = soonResult node.Host.Failure
+            let! cause = awaitResult node.Host.FatalFailure
             Expect.stringContains cause message "why"
         }
 
     let refused (prepare: RemoteSite -> unit) (message: string) =
         task {
             use directory = new TemporaryDirectory()
-            use remote = farAhead ()
-            let! node, table = begun directory.Path
+            use remote = remoteFarAhead ()
+            let! node, table = nodeWithWrites directory.Path
             use _ = node
             prepare remote
-            let! cause = failing (fake node.Host group remote CancellationToken.None)
+            let! cause = exceptionOf (stage node.Host group remote CancellationToken.None)
             Expect.isTrue (cause :? InvalidDataException) $"{cause}"
             Expect.stringContains cause.Message message "why"
             nothingStaged node
             Expect.isFalse (File.Exists(directory.Sub "scratch/try10001")) "nor left over"
             // The next one is whole.
-            remote.Spoil <- ignore
-            remote.Change <- fun _ reply -> reply
-            let! install = fake node.Host group remote CancellationToken.None
+            remote.Corrupt <- ignore
+            remote.RewriteReply <- fun _ reply -> reply
+            let! install = stage node.Host group remote CancellationToken.None
             let! outcome = propose table install
             Expect.equal outcome (true, remote.Applied.Revision) "and is installed"
         }
 
     /// The manifest of an answer, told otherwise.
-    let retell (change: SnapshotManifest -> SnapshotManifest) method (reply: byte array) =
+    let rewriteManifest (change: SnapshotManifest -> SnapshotManifest) method (reply: byte array) =
         if method <> PeerMethod.SnapshotOpen then
             reply
         else
             let opened = SnapshotOpenReply.Decode(ReadOnlySpan reply)
             SnapshotOpenReply(opened.Status, change (nonNull opened.Manifest)).Encode()
 
-    let saying (change: AppliedState -> AppliedState) =
-        retell (fun manifest -> SnapshotManifest(manifest.Id, change manifest.Applied, manifest.LeaderTerm, manifest.Files))
+    let withApplied (change: AppliedState -> AppliedState) =
+        rewriteManifest (fun manifest -> SnapshotManifest(manifest.Id, change manifest.Applied, manifest.LeaderTerm, manifest.Files))
 
     testList
         "a snapshot of another site is refused"
@@ -215,34 +217,34 @@ let private refusals =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! node, table = begun directory.Path
+                  use remote = remoteFarAhead ()
+                  let! node, table = nodeWithWrites directory.Path
                   use _ = node
                   let mutable garbled = 0
 
-                  remote.Change <-
+                  remote.RewriteReply <-
                       fun method reply ->
                           if method = PeerMethod.SnapshotRead && Interlocked.Increment &garbled <= 2 then
                               reply[reply.Length - 1] <- reply[reply.Length - 1] ^^^ 1uy
 
                           reply
 
-                  let! install = fake node.Host group remote CancellationToken.None
+                  let! install = stage node.Host group remote CancellationToken.None
                   let! _ = propose table install
                   Expect.isGreaterThan garbled 2 "asked again"
-                  Expect.equal (recordsOf table.Reader) (recordsOf remote.Store) "whole"
+                  Expect.equal (recordsHash table.Reader) (recordsHash remote.Store) "whole"
               }
 
           taskCase "by file if the other node sends wrong files, and finally completely"
           <| fun () ->
               refused
                   (fun remote ->
-                      remote.Change <-
+                      remote.RewriteReply <-
                           fun method reply ->
                               if method = PeerMethod.SnapshotRead then
-                                  let bytes = SnapshotReadReply.Bytes(reply)
+                                  let bytes = SnapshotReadReply.GetPayload(reply)
                                   bytes.Span[0] <- bytes.Span[0] ^^^ 1uy
-                                  SnapshotReadReply.Seal reply
+                                  SnapshotReadReply.WriteChecksum reply
 
                               reply)
                   "never had the hash"
@@ -253,22 +255,24 @@ let private refusals =
 
               refused
                   (fun remote ->
-                      remote.Change <- saying (fun state -> AppliedState(state.Index, state.Term, state.Revision, other, state.Chain)))
+                      remote.RewriteReply <-
+                          withApplied (fun state -> AppliedState(state.Index, state.Term, state.Revision, other, state.Chain)))
                   "and it should be"
 
           taskCase "if its revision or hash differs from the announced one"
           <| fun () ->
               refused
                   (fun remote ->
-                      remote.Change <-
-                          saying (fun state -> AppliedState(state.Index, state.Term, state.Revision + 1L, state.Incarnation, state.Chain)))
+                      remote.RewriteReply <-
+                          withApplied (fun state ->
+                              AppliedState(state.Index, state.Term, state.Revision + 1L, state.Incarnation, state.Chain)))
                   "but contains"
 
           taskCase "if it cannot be opened, because the other node's disk damaged it"
           <| fun () ->
               refused
                   (fun remote ->
-                      remote.Spoil <-
+                      remote.Corrupt <-
                           fun path ->
                               for manifest in Directory.GetFiles(path, "MANIFEST-*") do
                                   flipByte manifest)
@@ -278,18 +282,18 @@ let private refusals =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
+                  use remote = remoteFarAhead ()
 
-                  let place = Path.Combine(directory.Path, "tables", string group)
+                  let tablePath = Path.Combine(directory.Path, "tables", string group)
 
                   let losing (node: Node) (install: InstallCommand) =
-                      Directory.Delete(node.Directory.States(group).PathOf install.Files, true)
+                      Directory.Delete(node.Directory.GetTableCopies(group).PathOf install.FilesHash, true)
                       install
 
-                  do! stops directory.Path remote losing $"is missing from {place}"
+                  do! stops directory.Path remote losing $"is missing from {tablePath}"
 
                   use again = new Node(directory.Path)
-                  let! cause = failing (again.Start group)
+                  let! cause = exceptionOf (again.Start group)
                   Expect.stringContains cause.Message "is missing from" "and at the next start"
               }
 
@@ -297,16 +301,20 @@ let private refusals =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
+                  use remote = remoteFarAhead ()
 
                   let forging _ (install: InstallCommand) =
-                      InstallCommand(install.Incarnation, install.Revision, ChainHash(UInt128.One), install.Files)
+                      InstallCommand(install.Incarnation, install.Revision, ChainHash(UInt128.One), install.FilesHash)
 
                   do! stops directory.Path remote forging "should hold"
 
                   use failStop = new FailStop()
                   use log = openStore (directory.Sub "log") failStop None
-                  Expect.equal (log.ReadHardState(group).Value).State TableStates.First "it has not taken the table's place"
+
+                  Expect.equal
+                      (log.ReadHardState(group).Value).TableCopyId
+                      TableCopyStore.InitialCopyId
+                      "it has not taken the table's place"
               } ]
 
 let private endings =
@@ -316,12 +324,12 @@ let private endings =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! node, _ = begun directory.Path
+                  use remote = remoteFarAhead ()
+                  let! node, _ = nodeWithWrites directory.Path
                   use _ = node
                   let reached = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
-                  remote.Before <-
+                  remote.BeforeReply <-
                       fun method token ->
                           if method = PeerMethod.SnapshotRead then
                               reached.TrySetResult() |> ignore
@@ -329,14 +337,14 @@ let private endings =
                           else
                               Task.CompletedTask
 
-                  let staging = fake node.Host group remote CancellationToken.None
-                  do! soon reached.Task
-                  do! soon (node.Host.DropAsync(group, CancellationToken.None).AsTask())
-                  let! cause = failing staging
+                  let staging = stage node.Host group remote CancellationToken.None
+                  do! await reached.Task
+                  do! await (node.Host.DropAsync(group, CancellationToken.None).AsTask())
+                  let! cause = exceptionOf staging
                   Expect.isTrue (cause :? TableClosedException) $"{cause}"
-                  Expect.isFalse (onTheWay node.Directory group) "nothing is on its way"
+                  Expect.isFalse (hasPartialFetch node.Directory group) "nothing is on its way"
                   Expect.isEmpty (Directory.GetFileSystemEntries node.Directory.TablesPath) "nor in place"
-                  let! cause = failing (fake node.Host group remote CancellationToken.None)
+                  let! cause = exceptionOf (stage node.Host group remote CancellationToken.None)
                   Expect.isTrue (cause :? TableClosedException) $"{cause}"
               }
 
@@ -344,13 +352,13 @@ let private endings =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! node, table = begun directory.Path
+                  use remote = remoteFarAhead ()
+                  let! node, table = nodeWithWrites directory.Path
                   use _ = node
                   use _ = table.Reader.OpenView()
-                  let! install = fake node.Host group remote CancellationToken.None
+                  let! install = stage node.Host group remote CancellationToken.None
                   let! _ = propose table install
-                  do! soon (node.Host.DropAsync(group, CancellationToken.None).AsTask())
+                  do! await (node.Host.DropAsync(group, CancellationToken.None).AsTask())
                   Expect.isEmpty (Directory.GetFileSystemEntries node.Directory.TablesPath) "nothing is left"
               }
 
@@ -358,20 +366,20 @@ let private endings =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! install, applied = moments directory remote
+                  use remote = remoteFarAhead ()
+                  let! install, applied = crashImages directory remote
                   let path = directory.Sub "applied"
 
                   do!
                       task {
                           use node = new Node(path)
-                          let! _ = soonResult (node.Host.QuarantineAsync(group, 0L, CancellationToken.None).AsTask())
+                          let! _ = awaitResult (node.Host.QuarantineAsync(group, 0L, CancellationToken.None).AsTask())
                           ()
                       }
 
                   use node = new Node(path)
-                  Expect.isEmpty node.Host.OnDisk "out of the way"
-                  let quarantined = (TableStates(Path.Combine(path, "quarantine/10001/states"))).PathOf install.Files
+                  Expect.isEmpty node.Host.GroupsOnDisk "out of the way"
+                  let quarantined = (TableCopyStore(Path.Combine(path, "quarantine/10001/states"))).PathOf install.FilesHash
                   Expect.equal (contentOf quarantined).Applied applied "what the table was"
               }
 
@@ -379,12 +387,12 @@ let private endings =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! install, _ = moments directory remote
+                  use remote = remoteFarAhead ()
+                  let! install, _ = crashImages directory remote
                   let path = directory.Sub "applied"
-                  Directory.Delete((TableStates(Path.Combine(path, "tables/10001"))).PathOf install.Files, true)
+                  Directory.Delete((TableCopyStore(Path.Combine(path, "tables/10001"))).PathOf install.FilesHash, true)
                   use node = new Node(path)
-                  let! cause = failing (node.Start group)
+                  let! cause = exceptionOf (node.Start group)
                   Expect.isTrue (cause :? InvalidDataException) $"{cause}"
                   Expect.stringContains cause.Message "is missing" "why"
               }
@@ -393,13 +401,13 @@ let private endings =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use remote = farAhead ()
-                  let! install, _ = moments directory remote
+                  use remote = remoteFarAhead ()
+                  let! install, _ = crashImages directory remote
                   let path = directory.Sub "staged"
-                  flipByte (Path.Combine((TableStates(Path.Combine(path, "tables/10001"))).PathOf install.Files, "FLUSHED"))
+                  flipByte (Path.Combine((TableCopyStore(Path.Combine(path, "tables/10001"))).PathOf install.FilesHash, "FLUSHED"))
                   use node = new Node(path)
                   let! table = node.Start group
-                  let! again = fake node.Host group remote CancellationToken.None
+                  let! again = stage node.Host group remote CancellationToken.None
                   let! outcome = propose table again
                   Expect.equal outcome (true, remote.Applied.Revision) "installed"
               } ]

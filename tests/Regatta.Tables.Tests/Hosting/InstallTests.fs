@@ -23,26 +23,26 @@ let private table = 7L
 let private incarnation = GroupRuns.incarnation
 
 /// A site whose table has a few revisions, and a leader site that is far ahead.
-let private apart (body: HostedSite -> RemoteSite -> int64 -> Task<unit>) =
+let private withLaggingSite (body: HostedSite -> RemoteSite -> int64 -> Task<unit>) =
     task {
         use directory = new TemporaryDirectory()
         use remote = new RemoteSite(incarnation, Seed.current)
         remote.Write 30
         use site = new HostedSite(directory.Path)
         do! site.Start table
-        let! leader = site.Leader(table, site.Ids)
+        let! leader = site.WaitForLeader(table, site.Ids)
 
         for number in 1..5 do
             let! revision = put (site.Group(leader, table)) $"key{number}" "of the site"
 
             for id in site.Ids do
-                do! soon (site.Group(id, table).WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
+                do! await (site.Group(id, table).WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
 
         do! body site remote leader
     }
 
 /// Maintained as by the timer, and up to what the site has committed.
-let private catchesUp (site: HostedSite) id =
+let private waitForCatchUp (site: HostedSite) id =
     task {
         let committed () =
             task {
@@ -50,21 +50,25 @@ let private catchesUp (site: HostedSite) id =
                 return! barrierOrTimeout (site.Group(id, table))
             }
 
-        do! untilSoAsync committed
+        do! pollUntilAsync committed
     }
 
 /// The same state on these nodes, in the same place of the log.
 let private expectEqual (site: HostedSite) (ids: int64 list) revision =
     task {
         for id in ids do
-            do! catchesUp site id
+            do! waitForCatchUp site id
 
         let applied id = site.Group(id, table).Status.Applied
         Expect.equal (applied ids.Head).Revision revision "the revision"
 
         for id in ids do
             Expect.equal (applied id) (applied ids.Head) $"node {id}: index, revision and history"
-            Expect.equal (recordsOf (site.Group(id, table).Reader)) (recordsOf (site.Group(ids.Head, table).Reader)) $"node {id}: content"
+
+            Expect.equal
+                (recordsHash (site.Group(id, table).Reader))
+                (recordsHash (site.Group(ids.Head, table).Reader))
+                $"node {id}: content"
     }
 
 /// 0: the key does not exist.
@@ -78,19 +82,20 @@ let private installing =
         "an installation"
         [ taskCase "replaces the table's state on every node, while reads continue, and later entries are applied to it"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
-                      let former = recordsOf (site.Group(leader, table).Reader)
-                      let later = recordsOf remote.Store
-                      use ending = new CancellationTokenSource()
+                      let previous = recordsHash (site.Group(leader, table).Reader)
+                      let later = recordsHash remote.Store
+                      use cancellation = new CancellationTokenSource()
                       let mutable reads = 0
 
                       let read id =
-                          while not ending.IsCancellationRequested do
-                              let seen = recordsOf (site.Group(id, table).Reader)
+                          while not cancellation.IsCancellationRequested do
+                              let seen = recordsHash (site.Group(id, table).Reader)
                               Interlocked.Increment &reads |> ignore
 
-                              if seen <> former && seen <> later then failtest $"node {id}: {fst seen} is neither one state nor the other"
+                              if seen <> previous && seen <> later then
+                                  failtest $"node {id}: {fst seen} is neither one state nor the other"
 
                       // On threads of their own: the nodes need the pool's.
                       let reading =
@@ -102,8 +107,8 @@ let private installing =
                                     TaskScheduler.Default
                                 ) ]
 
-                      do! untilSo (fun () -> Volatile.Read &reads > 10)
-                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      do! pollUntil (fun () -> Volatile.Read &reads > 10)
+                      let! install = stage (site.Node(leader).Host) table remote CancellationToken.None
                       Expect.equal (install.Revision, install.Chain) (remote.Applied.Revision, remote.Applied.Chain) "the leader site's"
                       let! done' = propose (site.Group(leader, table)) install
                       Expect.equal done' (true, remote.Applied.Revision) "carried out"
@@ -111,12 +116,12 @@ let private installing =
                       Expect.equal (site.Group(leader, table).Status.Applied.Chain) remote.Applied.Chain "the leader site's history"
 
                       for id in site.Ids do
-                          Expect.contains (stagedOf (site.Node(id).Directory) table) (install.Files) $"node {id} has waited for them"
+                          Expect.contains (stagedOf (site.Node(id).Directory) table) (install.FilesHash) $"node {id} has waited for them"
 
                       let before = Volatile.Read &reads
-                      do! untilSo (fun () -> Volatile.Read &reads > before + 10)
-                      ending.Cancel()
-                      do! soon (Task.WhenAll reading)
+                      do! pollUntil (fun () -> Volatile.Read &reads > before + 10)
+                      cancellation.Cancel()
+                      do! await (Task.WhenAll reading)
 
                       let! revision = put (site.Group((othersOf site leader).Head, table)) "after" "it"
                       Expect.equal revision (remote.Applied.Revision + 1L) "the next one"
@@ -131,53 +136,53 @@ let private installing =
 
           taskCase "does not change views of the former state, and keeps its files until they are closed"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
                       let node, group = site.Node leader, site.Group(leader, table)
-                      let former = node.Directory.States(table).PathOf TableStates.First
+                      let previous = node.Directory.GetTableCopies(table).PathOf TableCopyStore.InitialCopyId
                       let view = group.Reader.OpenView()
-                      let! install = fake node.Host table remote CancellationToken.None
+                      let! install = stage node.Host table remote CancellationToken.None
                       let! _ = propose group install
-                      do! soon (node.Host.MaintainAsync())
-                      Expect.isTrue (Directory.Exists former) "somebody reads"
+                      do! await (node.Host.MaintainAsync())
+                      Expect.isTrue (Directory.Exists previous) "somebody reads"
                       let mutable header = RecordHeader()
                       Expect.isTrue (view.TryGetHeader((bytes "key5").Span, &header)) "the former state"
                       Expect.equal view.Revision 5L "its revision"
                       view.Dispose()
-                      do! soon (node.Host.MaintainAsync())
-                      Expect.isFalse (Directory.Exists former) "nobody does"
-                      Expect.equal (stagedOf node.Directory table) [ install.Files ] "the table's state alone is left"
+                      do! await (node.Host.MaintainAsync())
+                      Expect.isFalse (Directory.Exists previous) "nobody does"
+                      Expect.equal (stagedOf node.Directory table) [ install.FilesHash ] "the table's state alone is left"
                   })
 
           taskCase "on a node without the staged snapshot fetches the group's snapshot from another node"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
-                      let away = (othersOf site leader).Head
-                      do! site.Crash away
-                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let offline = (othersOf site leader).Head
+                      do! site.Crash offline
+                      let! install = stage (site.Node(leader).Host) table remote CancellationToken.None
                       let! _ = propose (site.Group(leader, table)) install
                       let! _ = put (site.Group(leader, table)) "after" "it"
                       Expect.equal (site.Group(leader, table).Status.FirstIndex) 1L "what it lacks is in the log"
-                      do! site.StartNode away
-                      let! group = soonResult (site.StartGroup(away, table))
+                      do! site.StartNode offline
+                      let! group = awaitResult (site.StartGroup(offline, table))
 
                       // The other nodes may not have been connected when it was first asked for.
                       do!
-                          untilSoAsync (fun () ->
+                          pollUntilAsync (fun () ->
                               task {
-                                  do! site.Node(away).Host.MaintainAsync()
+                                  do! site.Node(offline).Host.MaintainAsync()
                                   return group.Reader.Revision >= install.Revision
                               })
 
                       let! revision = put group "on it" "again"
                       do! expectEqual site site.Ids revision
-                      Expect.isEmpty (stagedOf (site.Node(away).Directory) table) "it never had the leader site's files"
+                      Expect.isEmpty (stagedOf (site.Node(offline).Directory) table) "it never had the leader site's files"
                   })
 
           taskCase "with a revision that the table already has is skipped on every node"
           <| fun () ->
-              apart (fun site _ leader ->
+              withLaggingSite (fun site _ leader ->
                   task {
                       let group = site.Group(leader, table)
                       let now = group.Status.Applied
@@ -199,9 +204,9 @@ let private installing =
 
           taskCase "that is proposed twice is done once"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
-                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! install = stage (site.Node(leader).Host) table remote CancellationToken.None
                       let! first = propose (site.Group(leader, table)) install
                       let! _ = put (site.Group(leader, table)) "between" "them"
                       let! second = propose (site.Group(leader, table)) install
@@ -211,21 +216,21 @@ let private installing =
 
           taskCase "leads to a state that can be fetched as a snapshot within the site"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
-                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! install = stage (site.Node(leader).Host) table remote CancellationToken.None
                       let! _ = propose (site.Group(leader, table)) install
-                      let away = (othersOf site leader).Head
-                      do! site.Crash away
-                      site.Wipe away
-                      do! site.StartNode away
-                      let! _ = soonResult (site.StartGroup(away, table))
-                      let! revision = put (site.Group(away, table)) "after" "it"
+                      let offline = (othersOf site leader).Head
+                      do! site.Crash offline
+                      site.Wipe offline
+                      do! site.StartNode offline
+                      let! _ = awaitResult (site.StartGroup(offline, table))
+                      let! revision = put (site.Group(offline, table)) "after" "it"
                       do! expectEqual site site.Ids revision
                       // The next state finds one from a node there, and one from the leader site here.
                       remote.Write 1
-                      let! leader = site.Leader(table, site.Ids)
-                      let! next = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! leader = site.WaitForLeader(table, site.Ids)
+                      let! next = stage (site.Node(leader).Host) table remote CancellationToken.None
                       let! outcome = propose (site.Group(leader, table)) next
                       Expect.equal outcome (true, remote.Applied.Revision) "the next one"
                       do! expectEqual site site.Ids next.Revision
@@ -236,75 +241,75 @@ let private staging =
         "a snapshot of another site is staged"
         [ taskCase "if a majority has it, with one node of three disconnected"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
                       let others = othersOf site leader
                       do! site.Crash others[1]
-                      let! install = fake (site.Node(leader).Host) table remote CancellationToken.None
+                      let! install = stage (site.Node(leader).Host) table remote CancellationToken.None
 
                       for id in [ leader; others[0] ] do
-                          Expect.equal (stagedOf (site.Node(id).Directory) table) [ install.Files ] $"node {id}"
+                          Expect.equal (stagedOf (site.Node(id).Directory) table) [ install.FilesHash ] $"node {id}"
                   })
 
           taskCase "and the node stops if a file cannot be synced, because another sync would wrongly succeed"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
-                      remote.Before <-
+                      remote.BeforeReply <-
                           fun called _ ->
                               // As from the disk, in the middle of the fetch.
                               if called = PeerMethod.SnapshotRead then raise (SyncFailedException "fsync of 000001.sst failed")
                               Task.CompletedTask
 
                       let host = site.Node(leader).Host
-                      let! cause = refusal (fun () -> fake host table remote CancellationToken.None)
+                      let! cause = refusal (fun () -> stage host table remote CancellationToken.None)
                       Expect.isTrue (cause :? SyncFailedException) $"{cause.GetType().Name}: {cause.Message}"
-                      let! failure = soonResult host.Failure
+                      let! failure = awaitResult host.FatalFailure
                       Expect.stringContains failure "000001.sst" "why the node stops"
                   })
 
           taskCase "not while two nodes are disconnected, but when one of them is back"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
                       let others = othersOf site leader
 
                       for id in others do
                           do! site.Crash id
 
-                      let staging = fake (site.Node(leader).Host) table remote CancellationToken.None
-                      do! untilSo (fun () -> stagedOf (site.Node(leader).Directory) table <> [])
+                      let staging = stage (site.Node(leader).Host) table remote CancellationToken.None
+                      do! pollUntil (fun () -> stagedOf (site.Node(leader).Directory) table <> [])
                       do! site.StartNode others[0]
-                      let! _ = soonResult (site.StartGroup(others[0], table))
+                      let! _ = awaitResult (site.StartGroup(others[0], table))
                       let! install = staging
-                      Expect.equal (stagedOf (site.Node(others[0]).Directory) table) [ install.Files ] "a second one has it"
+                      Expect.equal (stagedOf (site.Node(others[0]).Directory) table) [ install.FilesHash ] "a second one has it"
                   })
 
           taskCase "once: later requests use it, also on another node after a crash of the first"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
-                      let! first = fake (site.Node(leader).Host) table remote CancellationToken.None
-                      let reads = remote.Reads
-                      let! second = fake (site.Node(leader).Host) table remote CancellationToken.None
-                      Expect.equal (second, remote.Reads) (first, reads) "nothing was fetched"
+                      let! first = stage (site.Node(leader).Host) table remote CancellationToken.None
+                      let reads = remote.ReadCount
+                      let! second = stage (site.Node(leader).Host) table remote CancellationToken.None
+                      Expect.equal (second, remote.ReadCount) (first, reads) "nothing was fetched"
                       let holder = othersOf site leader |> List.find (fun id -> stagedOf (site.Node(id).Directory) table <> [])
                       do! site.Crash leader
-                      let! third = fake (site.Node(holder).Host) table remote CancellationToken.None
-                      Expect.equal (third, remote.Reads) (first, reads) "nor there"
+                      let! third = stage (site.Node(holder).Host) table remote CancellationToken.None
+                      Expect.equal (third, remote.ReadCount) (first, reads) "nor there"
                   })
 
           taskCase "also shortly after another one, which others still use"
           <| fun () ->
-              apart (fun site remote leader ->
+              withLaggingSite (fun site remote leader ->
                   task {
                       let node = site.Node leader
-                      do! remote.Hold()
-                      let! first = fake node.Host table remote CancellationToken.None
+                      do! remote.PinSnapshot()
+                      let! first = stage node.Host table remote CancellationToken.None
                       let! _ = propose (site.Group(leader, table)) first
                       do! expectEqual site site.Ids first.Revision
                       remote.Write 1
-                      let! second = fakeFrom (first.Revision + 1L) node.Host table remote CancellationToken.None
+                      let! second = stageFrom (first.Revision + 1L) node.Host table remote CancellationToken.None
                       Expect.equal second.Revision remote.Applied.Revision "what the leader site has now"
                       let! done' = propose (site.Group(leader, table)) second
                       Expect.equal done' (true, second.Revision) "carried out"
@@ -319,16 +324,16 @@ let private staging =
                   remote.Write 1
                   use site = new HostedSite(directory.Path)
                   do! site.Start table
-                  let! leader = site.Leader(table, site.Ids)
+                  let! leader = site.WaitForLeader(table, site.Ids)
 
                   // Their disks do not take it.
                   for id in othersOf site leader do
-                      let path = SnapshotPaths.OfStaged(site.Node(id).Directory, table).Root
+                      let path = SnapshotDownloadPaths.ForStaging(site.Node(id).Directory, table).Root
                       Directory.CreateDirectory(nonNull (Path.GetDirectoryName path)) |> ignore
                       File.WriteAllText(path, "in the way")
 
-                  let staging = fake (site.Node(leader).Host) table remote CancellationToken.None
-                  do! untilSo (fun () -> stagedOf (site.Node(leader).Directory) table <> [])
+                  let staging = stage (site.Node(leader).Host) table remote CancellationToken.None
+                  do! pollUntil (fun () -> stagedOf (site.Node(leader).Directory) table <> [])
 
                   for number in 1L .. remote.Applied.Revision do
                       let! _ = put (site.Group(leader, table)) $"key{number}" "of the site"

@@ -13,18 +13,18 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.NodeGroups
 
-let private quarantine (node: Node) = soonResult (node.Host.QuarantineAsync(10001L, 0L, CancellationToken.None).AsTask())
+let private quarantine (node: Node) = awaitResult (node.Host.QuarantineAsync(10001L, 0L, CancellationToken.None).AsTask())
 
 /// A node that has crashed with 20 puts in group 10001, some of them flushed and compacted.
 let private crashed (directory: TemporaryDirectory) =
     task {
-        use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushBytes = 1L)))
+        use node = new Node(directory.Path, GroupHostOptions(Log = smallLog, Groups = GroupOptions(FlushThresholdBytes = 1L)))
         let! group = node.Start 10001L
 
         for i in 1..20 do
             let! _ = put group $"key{i}" $"value{i}"
 
-            if i = 8 then do! soon (node.Host.MaintainAsync())
+            if i = 8 then do! await (node.Host.MaintainAsync())
 
         // The leader's first entry and eight puts.
         Expect.equal group.Status.FirstIndex 10L "the log begins behind what is flushed"
@@ -32,16 +32,16 @@ let private crashed (directory: TemporaryDirectory) =
     }
 
 /// Opens the quarantined data as the only group of a separate node.
-let private putBack (quarantined: string) (target: string) =
+let private restoreQuarantined (quarantined: string) (target: string) =
     use empty =
         Regatta.Storage.DataDirectory.NodeDirectory.Open(target, Regatta.Storage.DataDirectory.NodeRole.Leader, 1L, Nullable history)
 
     Directory.Delete empty.LogPath
     Directory.Move(Path.Combine(quarantined, "log"), empty.LogPath)
-    empty.States(10001L).Drop()
+    empty.GetTableCopies(10001L).Drop()
     Directory.Move(Path.Combine(quarantined, "states"), Path.Combine(empty.TablesPath, "10001"))
 
-let private expectWhole (path: string) =
+let private expectIntact (path: string) =
     task {
         use node = new Node(path)
         let! group = node.Start 10001L
@@ -65,15 +65,15 @@ let tests =
                       task {
                           use node = new Node(directory.Path)
                           let! quarantined = quarantine node
-                          Expect.isEmpty node.Host.OnDisk "out of the way"
+                          Expect.isEmpty node.Host.GroupsOnDisk "out of the way"
                           let! group = node.Start 10001L
                           Expect.equal group.Reader.Revision 0L "the next one of that number begins empty"
                           return quarantined
                       }
 
                   Expect.equal quarantined (directory.Sub "quarantine/10001") "where it is"
-                  putBack quarantined (other.Sub "back")
-                  do! expectWhole (other.Sub "back")
+                  restoreQuarantined quarantined (other.Sub "back")
+                  do! expectIntact (other.Sub "back")
               }
 
           taskCase "does not replace an earlier one with the same number"
@@ -130,14 +130,14 @@ let tests =
                       let! quarantined =
                           task {
                               use node = new Node(directory.Path)
-                              Expect.sequenceEqual node.Host.OnDisk [ 10001L ] "still in the way"
+                              Expect.sequenceEqual node.Host.GroupsOnDisk [ 10001L ] "still in the way"
                               let! quarantined = quarantine node
-                              Expect.isEmpty node.Host.OnDisk "out of the way"
+                              Expect.isEmpty node.Host.GroupsOnDisk "out of the way"
                               return quarantined
                           }
 
-                      putBack quarantined (other.Sub "back")
-                      do! expectWhole (other.Sub "back")
+                      restoreQuarantined quarantined (other.Sub "back")
+                      do! expectIntact (other.Sub "back")
               }
 
           taskCase "is stopped first if it is running"
@@ -150,5 +150,5 @@ let tests =
                   let! _ = quarantine node
                   let! outcome = propose group "a" "2"
                   Expect.equal outcome.Failure GroupFailure.Stopped "it takes nothing any more"
-                  Expect.isEmpty node.Host.OnDisk "out of the way"
+                  Expect.isEmpty node.Host.GroupsOnDisk "out of the way"
               } ]

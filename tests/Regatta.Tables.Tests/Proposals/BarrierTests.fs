@@ -15,33 +15,33 @@ open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 
 /// Leadership checks that the test completes manually, in the order of their start.
-type private Confirmations() =
-    let begun = new BlockingCollection<TaskCompletionSource<BarrierOutcome>>()
+type private ManualLeadershipChecks() =
+    let pending = new BlockingCollection<TaskCompletionSource<BarrierOutcome>>()
 
     let barrier =
         ReadBarrier(fun () ->
             let confirmation = TaskCompletionSource<BarrierOutcome>(TaskCreationOptions.RunContinuationsAsynchronously)
-            begun.Add confirmation
+            pending.Add confirmation
             confirmation.Task)
 
     member _.Wait(token: CancellationToken) = barrier.WaitAsync(token).AsTask()
     member confirmations.Wait() = confirmations.Wait CancellationToken.None
 
     /// Leadership checks that were started and not completed.
-    member _.Open = begun.Count
+    member _.PendingCount = pending.Count
 
     /// Waits for the next leadership check to start, and completes it.
-    member _.End(outcome: BarrierOutcome) =
+    member _.CompleteNext(outcome: BarrierOutcome) =
         let mutable confirmation = Unchecked.defaultof<TaskCompletionSource<BarrierOutcome>>
 
-        if begun.TryTake(&confirmation, patience) then confirmation.SetResult outcome else failtest "no round began"
+        if pending.TryTake(&confirmation, testTimeout) then confirmation.SetResult outcome else failtest "no round began"
 
-let private good = BarrierOutcome()
+let private success = BarrierOutcome()
 
 /// The object that DotNext's readers wait for: its field is private and its type is not public.
 let private valve =
     let kind =
-        typeof<RaftCluster<GroupMember>>.Assembly.GetType("DotNext.Threading.SingleProducerMultipleConsumersCoordinator", true)
+        typeof<RaftCluster<GroupMemberProxy>>.Assembly.GetType("DotNext.Threading.SingleProducerMultipleConsumersCoordinator", true)
         |> nonNull
 
     let all = BindingFlags.Instance ||| BindingFlags.NonPublic ||| BindingFlags.Public
@@ -67,18 +67,18 @@ let private dotNext =
           <| fun () ->
               task {
                   let confirmation = TaskCompletionSource()
-                  let mutable asked = 0
+                  let mutable checkCount = 0
 
                   let ask () =
-                      asked <- asked + 1
-                      if asked < 3 then ValueTask.CompletedTask else ValueTask confirmation.Task
+                      checkCount <- checkCount + 1
+                      if checkCount < 3 then ValueTask.CompletedTask else ValueTask confirmation.Task
 
-                  let confirmed = ConsensusGroup.WaitForOneAsync(ask).AsTask()
+                  let confirmed = ConsensusGroup.WaitForBroadcastAsync(ask).AsTask()
                   Expect.isFalse confirmed.IsCompleted "no round has been waited for"
-                  Expect.equal asked 3 "until there is one"
+                  Expect.equal checkCount 3 "until there is one"
                   confirmation.SetResult()
-                  do! soon confirmed
-                  Expect.equal asked 3 "one is enough"
+                  do! await confirmed
+                  Expect.equal checkCount 3 "one is enough"
               } ]
 
 let private barriers =
@@ -87,25 +87,25 @@ let private barriers =
         [ taskCase "readers that arrive during a leadership check share the next one"
           <| fun () ->
               task {
-                  let confirmations = Confirmations()
+                  let confirmations = ManualLeadershipChecks()
                   let first = confirmations.Wait()
-                  Expect.equal confirmations.Open 1 "starts at once"
+                  Expect.equal confirmations.PendingCount 1 "starts at once"
                   let others = [| for _ in 1..100 -> confirmations.Wait() |]
-                  Expect.equal confirmations.Open 1 "they wait for the running one to end"
-                  confirmations.End(good)
-                  let! outcome = soonResult first
+                  Expect.equal confirmations.PendingCount 1 "they wait for the running one to end"
+                  confirmations.CompleteNext(success)
+                  let! outcome = awaitResult first
                   Expect.isTrue outcome.Succeeded "the first"
                   Expect.isFalse (others |> Array.exists _.IsCompleted) "that round began before they asked: it does not speak for them"
-                  confirmations.End(good)
-                  let! outcomes = soonResult (Task.WhenAll others)
+                  confirmations.CompleteNext(success)
+                  let! outcomes = awaitResult (Task.WhenAll others)
                   Expect.isTrue (outcomes |> Array.forall _.Succeeded) "all others"
-                  Expect.equal confirmations.Open 0 "one round for a hundred"
+                  Expect.equal confirmations.PendingCount 0 "one round for a hundred"
               }
 
           taskCase "a read that blocks its thread does not delay the next check"
           <| fun () ->
               task {
-                  let confirmations = Confirmations()
+                  let confirmations = ManualLeadershipChecks()
                   let gate = TaskCompletionSource()
 
                   let blocked =
@@ -114,25 +114,25 @@ let private barriers =
                           .ContinueWith((fun (_: Task<BarrierOutcome>) -> gate.Task.Wait()), TaskContinuationOptions.ExecuteSynchronously)
 
                   let later = [| for _ in 1..20 -> confirmations.Wait() :> Task |]
-                  confirmations.End good
-                  confirmations.End good
-                  do! soon (Task.WhenAll later)
+                  confirmations.CompleteNext success
+                  confirmations.CompleteNext success
+                  do! await (Task.WhenAll later)
                   Expect.isFalse blocked.IsCompleted "it still blocks"
                   gate.SetResult()
-                  do! soon blocked
+                  do! await blocked
               }
 
           taskCase "a failed leadership check fails all its readers, and the next one starts"
           <| fun () ->
               task {
-                  let confirmations = Confirmations()
+                  let confirmations = ManualLeadershipChecks()
                   let first = confirmations.Wait()
-                  confirmations.End(BarrierOutcome(GroupFailure.NoLeader, "nobody"))
-                  let! outcome = soonResult first
+                  confirmations.CompleteNext(BarrierOutcome(GroupFailure.NoLeader, "nobody"))
+                  let! outcome = awaitResult first
                   Expect.equal outcome.Failure GroupFailure.NoLeader "failed"
                   let second = confirmations.Wait()
-                  confirmations.End(good)
-                  let! outcome = soonResult second
+                  confirmations.CompleteNext(success)
+                  let! outcome = awaitResult second
                   Expect.isTrue outcome.Succeeded "the next one"
               }
 
@@ -143,27 +143,27 @@ let private barriers =
 
                   let barrier =
                       ReadBarrier(fun () ->
-                          if Interlocked.Increment &calls = 1 then raise (InvalidOperationException "a bug") else Task.FromResult good)
+                          if Interlocked.Increment &calls = 1 then raise (InvalidOperationException "a bug") else Task.FromResult success)
 
-                  let! outcome = soonResult (barrier.WaitAsync(CancellationToken.None).AsTask())
+                  let! outcome = awaitResult (barrier.WaitAsync(CancellationToken.None).AsTask())
                   Expect.equal outcome.Failure GroupFailure.NoLeader "failed"
-                  let! outcome = soonResult (barrier.WaitAsync(CancellationToken.None).AsTask())
+                  let! outcome = awaitResult (barrier.WaitAsync(CancellationToken.None).AsTask())
                   Expect.isTrue outcome.Succeeded "the next one"
               }
 
           taskCase "a reader can cancel, and the leadership check continues for the others"
           <| fun () ->
               task {
-                  let confirmations = Confirmations()
+                  let confirmations = ManualLeadershipChecks()
                   use source = new CancellationTokenSource()
                   let cancelled = confirmations.Wait source.Token
                   source.Cancel()
-                  let! outcome = soonResult cancelled
+                  let! outcome = awaitResult cancelled
                   Expect.equal outcome.Failure GroupFailure.Cancelled "cancelled"
                   let other = confirmations.Wait()
-                  confirmations.End(good)
-                  confirmations.End(good)
-                  let! outcome = soonResult other
+                  confirmations.CompleteNext(success)
+                  confirmations.CompleteNext(success)
+                  let! outcome = awaitResult other
                   Expect.isTrue outcome.Succeeded "the other one"
               } ]
 

@@ -19,18 +19,18 @@ open Regatta.Tables.Tests.ProposalLog
 type private SlowBuffer() =
     inherit MemoryManager<byte>()
     let content = [| 1uy; 2uy; 3uy; 4uy |]
-    let reading = new ManualResetEventSlim(false)
-    let go = new ManualResetEventSlim(false)
+    let readStarted = new ManualResetEventSlim(false)
+    let resume = new ManualResetEventSlim(false)
     member _.Content = content
-    member _.Reading = reading
-    member _.Go = go
+    member _.ReadStarted = readStarted
+    member _.Resume = resume
 
     // The inherited one asks for the span.
     override this.Memory = this.CreateMemory content.Length
 
     override _.GetSpan() =
-        reading.Set()
-        go.Wait patience |> ignore
+        readStarted.Set()
+        resume.Wait testTimeout |> ignore
         Span content
 
     override _.Pin _ = raise (NotSupportedException())
@@ -43,7 +43,7 @@ let tests =
         [ taskCase "a call that is cancelled while it is queued is not proposed"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   use source = new CancellationTokenSource()
                   let first = log.Propose(put 1 1)
                   let entry = log.Next()
@@ -58,13 +58,13 @@ let tests =
                   apply next 2
                   let! _ = outcome first
                   let! _ = outcome other
-                  Expect.equal log.Batcher.Waiting 0 "nobody waits"
+                  Expect.equal log.Batcher.PendingCount 0 "nobody waits"
               }
 
           taskCase "a call that is cancelled after it was appended to the log has an unknown outcome"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   use source = new CancellationTokenSource()
                   let cancelled = log.Propose(put 1 1, source.Token)
                   let entry = log.Next()
@@ -81,15 +81,15 @@ let tests =
           taskCase "a call that is cancelled while its buffers are read completes after they are released"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   use source = new CancellationTokenSource()
                   let buffer = new SlowBuffer()
                   let command = PutCommand(Memory<byte>.op_Implicit buffer.Memory, ReadOnlyMemory<byte>.Empty, false)
                   let cancelled = log.Propose(command, source.Token)
-                  Expect.isTrue (buffer.Reading.Wait patience) "the entry is being written"
+                  Expect.isTrue (buffer.ReadStarted.Wait testTimeout) "the entry is being written"
                   source.Cancel()
                   Expect.isFalse cancelled.IsCompleted "the caller might use its buffer again"
-                  buffer.Go.Set()
+                  buffer.Resume.Set()
                   let! outcome' = outcome cancelled
                   Expect.equal outcome'.Failure GroupFailure.Unknown "it is in an entry now"
                   Array.Clear buffer.Content
@@ -99,7 +99,7 @@ let tests =
           taskCase "a call with a cancelled token is not proposed"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   let! outcome' = outcome (log.Propose(put 1 1, CancellationToken true))
                   Expect.equal outcome'.Failure GroupFailure.Cancelled "cancelled"
                   Expect.equal log.Count 0 "nothing is proposed"
@@ -108,7 +108,7 @@ let tests =
           taskCase "cancelled calls do not accumulate while the log hangs"
           <| fun () ->
               task {
-                  let log = Log(GroupOptions(MaxWaiting = 10))
+                  let log = FakeLog(GroupOptions(MaxPendingWrites = 10))
                   let first = log.Propose(put 1 1)
                   let entry = log.Next()
 
@@ -133,10 +133,10 @@ let tests =
           taskCase "every caller gets exactly its own outcome, with cancellations at random times"
           <| fun () ->
               task {
-                  let log = Log(GroupOptions(EntryCommands = 16, MaxWaiting = 100_000))
+                  let log = FakeLog(GroupOptions(MaxEntryCommands = 16, MaxPendingWrites = 100_000))
                   let count = Scale.pick 20_000 500_000
                   let inEntries = ConcurrentDictionary<int, int64>()
-                  let takenBack = ConcurrentBag<int>()
+                  let withdrawn = ConcurrentBag<int>()
                   let mutable stop = false
 
                   let applier =
@@ -144,13 +144,13 @@ let tests =
                           let random = Random Seed.current
                           let mutable revision = 0
 
-                          while not (Volatile.Read &stop) || log.Count > 0 || log.Batcher.Waiting > 0 do
+                          while not (Volatile.Read &stop) || log.Count > 0 || log.Batcher.PendingCount > 0 do
                               if log.Count > 0 then
                                   let entry = log.Next()
                                   let inside = numbers entry
 
                                   if random.Next 20 = 0 then
-                                      entry.Waiters.Lost "lost"
+                                      entry.Waiters.OnOutcomeUnknown "lost"
                                       entry.Ended.SetResult()
                                   else
                                       for position, number in List.indexed inside do
@@ -184,16 +184,16 @@ let tests =
                                           (nonNull outcome'.Result).Revision
                                           inEntries[number]
                                           $"seed {Seed.current}: put {number} got another's result"
-                                  | GroupFailure.Cancelled -> takenBack.Add number
+                                  | GroupFailure.Cancelled -> withdrawn.Add number
                                   | GroupFailure.Unknown -> ()
                                   | other -> failtestf "seed %d: put %d: %O" Seed.current number other
                           })
 
-                  let! _ = soonResult (Task.WhenAll [| for first in 1..8 -> caller first |])
+                  let! _ = awaitResult (Task.WhenAll [| for first in 1..8 -> caller first |])
                   Volatile.Write(&stop, true)
-                  do! soon applier
-                  Expect.equal log.Batcher.Waiting 0 "nobody is left"
+                  do! await applier
+                  Expect.equal log.Batcher.PendingCount 0 "nobody is left"
 
-                  for number in takenBack do
+                  for number in withdrawn do
                       Expect.isFalse (inEntries.ContainsKey number) $"seed {Seed.current}: put {number} was said not to happen"
               } ]

@@ -18,13 +18,13 @@ let tests =
         [ taskCase "commands that arrive while an entry is being committed become the next entry, in order"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   let first = log.Propose(put 1 10)
                   let entry = log.Next()
                   Expect.equal (numbers entry) [ 1 ] "the first goes alone"
                   let others = [ for number in 2..50 -> log.Propose(put number 10) ]
                   Expect.equal log.Count 0 "one proposal is in flight"
-                  entry.Waiters.Committed()
+                  entry.Waiters.OnCommitted()
                   let second = log.Next()
                   Expect.equal (numbers second) [ 2..50 ] "all others together, before the first is applied"
                   Expect.isFalse first.IsCompleted "committed is not applied"
@@ -37,11 +37,11 @@ let tests =
                       let! done' = outcome waiting
                       Expect.equal (nonNull done'.Result).Revision (int64 (number + 2)) "each its own result"
 
-                  Expect.equal log.Batcher.Waiting 0 "nobody waits"
+                  Expect.equal log.Batcher.PendingCount 0 "nobody waits"
               }
 
           testCase "a late outcome of an entry whose callers have their results does not affect later callers" (fun () ->
-              let log = Log options
+              let log = FakeLog options
               let first = log.Batcher.ProposeAsync(put 1 1, CancellationToken.None)
               let entry = log.Next()
               apply entry 1
@@ -50,9 +50,9 @@ let tests =
               Expect.equal (first.GetAwaiter().GetResult()).Failure GroupFailure.None "done"
               let second = log.Batcher.ProposeAsync(put 2 1, CancellationToken.None)
               let next = log.Next()
-              entry.Waiters.Lost "the leadership was lost a moment too late"
+              entry.Waiters.OnOutcomeUnknown "the leadership was lost a moment too late"
               Expect.isFalse second.IsCompleted "it waits for its own entry"
-              Expect.equal log.Batcher.Waiting 1 "it waits"
+              Expect.equal log.Batcher.PendingCount 1 "it waits"
               apply next 2
               Expect.equal (second.GetAwaiter().GetResult()).Failure GroupFailure.None "done")
 
@@ -60,7 +60,7 @@ let tests =
               let failing = Func<_, _, Task>(fun _ _ -> raise (OutOfMemoryException()))
 
               let batcher =
-                  Proposals.Batcher(options, TimeProvider.System, (fun () -> 0L), failing, (fun _ -> Nullable()), ignore, ignore)
+                  Proposals.ProposalBatcher(options, TimeProvider.System, (fun () -> 0L), failing, (fun _ -> Nullable()), ignore, ignore)
 
               let call = batcher.ProposeAsync(put 1 1, CancellationToken.None)
               Expect.throwsT<OutOfMemoryException> (batcher :> IThreadPoolWorkItem).Execute "the node learns of it"
@@ -70,7 +70,7 @@ let tests =
           taskCase "an entry is limited in bytes, and a larger command has its own entry"
           <| fun () ->
               task {
-                  let log = Log(GroupOptions(EntryBytes = 1000))
+                  let log = FakeLog(GroupOptions(MaxEntryBytes = 1000))
                   let calls = [ for number, size in [ 1, 1; 2, 400; 3, 400; 4, 400; 5, 5000; 6, 1 ] -> log.Propose(put number size) ]
                   let entries = ResizeArray()
 
@@ -91,7 +91,7 @@ let tests =
           taskCase "an entry is limited in commands"
           <| fun () ->
               task {
-                  let log = Log(GroupOptions(EntryCommands = 10))
+                  let log = FakeLog(GroupOptions(MaxEntryCommands = 10))
                   let first = log.Propose(put 0 1)
                   let entry = log.Next()
                   let others = [ for number in 1..25 -> log.Propose(put number 1) ]
@@ -105,14 +105,14 @@ let tests =
 
                   Expect.sequenceEqual sizes [ 10; 10; 5 ] "entries"
                   let! _ = outcome first
-                  let! _ = soonResult (Task.WhenAll others)
+                  let! _ = awaitResult (Task.WhenAll others)
                   ()
               }
 
           taskCase "a command above the queue's limit is refused at once"
           <| fun () ->
               task {
-                  let log = Log(GroupOptions(MaxWaiting = 5))
+                  let log = FakeLog(GroupOptions(MaxPendingWrites = 5))
                   let waiting = [ for number in 1..5 -> log.Propose(put number 1) ]
                   let! refused = outcome (log.Propose(put 6 1))
                   Expect.equal refused.Failure GroupFailure.Overloaded "overloaded"
@@ -124,7 +124,7 @@ let tests =
                       apply entry 1
 
                   Expect.sequenceEqual applied [ 1..5 ] "only what was taken"
-                  let! _ = soonResult (Task.WhenAll waiting)
+                  let! _ = awaitResult (Task.WhenAll waiting)
                   let again = log.Propose(put 7 1)
                   apply (log.Next()) 6
                   let! done' = outcome again
@@ -134,7 +134,7 @@ let tests =
           taskCase "the bytes of queued commands are limited, too"
           <| fun () ->
               task {
-                  let log = Log(GroupOptions(MaxWaitingBytes = 1000L))
+                  let log = FakeLog(GroupOptions(MaxPendingBytes = 1000L))
                   let first = log.Propose(put 1 5000)
                   let! refused = outcome (log.Propose(put 2 1))
                   Expect.equal refused.Failure GroupFailure.Overloaded "a large one is taken alone; then there is no room"
@@ -146,11 +146,11 @@ let tests =
           taskCase "callers of a lost entry get an unknown outcome, and the next entry is proposed"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   let lost = log.Propose(put 1 1)
                   let entry = log.Next()
                   let next = log.Propose(put 2 1)
-                  entry.Waiters.Lost "a test says so"
+                  entry.Waiters.OnOutcomeUnknown "a test says so"
                   let! outcome' = outcome lost
                   Expect.equal outcome'.Failure GroupFailure.Unknown "unknown"
                   Expect.stringContains (nonNull outcome'.Reason) "a test says so" "the reason"
@@ -162,7 +162,7 @@ let tests =
           taskCase "closing refuses queued and new commands, and waits for the current entry"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   let first = log.Propose(put 1 1)
                   let entry = log.Next()
                   let waiting = log.Propose(put 2 1)
@@ -174,7 +174,7 @@ let tests =
                   let drained = log.Batcher.DrainAsync()
                   Expect.isFalse drained.IsCompleted "an entry is on its way"
                   apply entry 1
-                  do! soon drained
+                  do! await drained
                   let! done' = outcome first
                   Expect.equal done'.Failure GroupFailure.None "the entry on its way"
                   Expect.equal log.Count 0 "nothing else was proposed"
@@ -183,13 +183,13 @@ let tests =
           taskCase "commands are refused at once while the group has a reason to"
           <| fun () ->
               task {
-                  let log = Log options
+                  let log = FakeLog options
                   log.Refusal <- Nullable(ProposalOutcome.Failed(GroupFailure.DiskFull, "full"))
                   let! refused = outcome (log.Propose(put 1 1))
                   Expect.equal refused.Failure GroupFailure.DiskFull "refused"
                   log.Refusal <- Nullable()
-                  let taken = log.Propose(put 1 1)
+                  let accepted = log.Propose(put 1 1)
                   apply (log.Next()) 1
-                  let! done' = outcome taken
+                  let! done' = outcome accepted
                   Expect.equal done'.Failure GroupFailure.None "taken"
               } ]

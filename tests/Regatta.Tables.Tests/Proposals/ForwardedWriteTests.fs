@@ -22,9 +22,9 @@ let private deposed =
     <| fun () ->
         task {
             use directory = new TemporaryDirectory()
-            use site = new Site(directory.Path, 3, [ 7L ], quickWith (TimeSpan.FromSeconds 60.))
+            use site = new Site(directory.Path, 3, [ 7L ], fastOptionsWith (TimeSpan.FromSeconds 60.))
             do! site.Start()
-            let! leader = site.Leader(7L, site.Ids)
+            let! leader = site.WaitForLeader(7L, site.Ids)
             let others = List.except [ leader ] site.Ids
             let! _ = put (site.Node(leader).Group 7L) "before" "1"
             let reached = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
@@ -46,11 +46,11 @@ let private deposed =
 
             let write = from.ProposeAsync(PutCommand(bytes "key", bytes "value", false), CancellationToken.None).AsTask()
 
-            do! soon reached.Task
-            let! next = site.Leader(7L, others)
+            do! await reached.Task
+            let! next = site.WaitForLeader(7L, others)
             let! revision = put (site.Node(next).Group 7L) "after" "2"
             site.Network.Decide <- fun _ _ _ -> Delivered
-            let! outcome = soonResult write
+            let! outcome = awaitResult write
             let! confirmed = barrier from
             Expect.isTrue confirmed.Succeeded "reads go on"
 
@@ -74,29 +74,29 @@ let private held =
         task {
             use directory = new TemporaryDirectory()
             // No time limit ends the transfer.
-            let options = quickTransferring (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
+            let options = fastOptionsWithCampaign (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
             use site = new Site(directory.Path, 3, [ 7L ], options)
             do! site.Start()
-            let! leader = site.Leader(7L, site.Ids)
+            let! leader = site.WaitForLeader(7L, site.Ids)
             let others = List.except [ leader ] site.Ids
             let target = others.Head
             let group = site.Node(leader).Group 7L
 
-            let mute (towards: int64 list) =
+            let dropMessages (targets: int64 list) =
                 site.Network.Decide <-
                     fun from receiver method ->
-                        if method = PeerMethod.Frame && from = leader && List.contains receiver towards then Lost else Delivered
+                        if method = PeerMethod.Frame && from = leader && List.contains receiver targets then Lost else Delivered
 
             // The target lacks an entry, so only the third node can follow the muted leader.
-            mute [ target ]
+            dropMessages [ target ]
             let! _ = put group "before" "1"
             let transfer = group.TransferLeadershipAsync([| target |], CancellationToken.None)
             let write = put group "key" "value"
-            mute others
-            let! _ = site.Leader(7L, others)
-            mute []
+            dropMessages others
+            let! _ = site.WaitForLeader(7L, others)
+            dropMessages []
             let! revision = write
-            do! soon transfer
+            do! await transfer
             Expect.equal (get group "key") (Some("value", revision)) "applied"
         }
 
@@ -106,22 +106,22 @@ let private refused =
         task {
             use directory = new TemporaryDirectory()
 
-            let impatient =
+            let shortTimeouts =
                 GroupOptions(
                     Engine = DotNextEngine.Instance,
                     ElectionTimeout = TimeSpan.FromMinutes 20.,
                     MaxElectionTimeout = TimeSpan.FromMinutes 30.,
                     HeartbeatInterval = TimeSpan.FromMinutes 5.,
-                    LeaderTimeout = TimeSpan.FromMilliseconds 1.
+                    LeaderWaitTimeout = TimeSpan.FromMilliseconds 1.
                 )
 
-            use fake = new GroupWithFakePeers(directory.Path, 3, impatient)
+            use fake = new GroupWithFakePeers(directory.Path, 3, shortTimeouts)
             do! fake.Start()
 
             let reason () =
                 task {
                     let! outcome =
-                        soonResult (fake.Group.ProposeAsync(PutCommand(bytes "key", bytes "1", false), CancellationToken.None).AsTask())
+                        awaitResult (fake.Group.ProposeAsync(PutCommand(bytes "key", bytes "1", false), CancellationToken.None).AsTask())
 
                     Expect.equal outcome.Failure GroupFailure.NoLeader "refused"
                     return string outcome.Reason
@@ -130,8 +130,8 @@ let private refused =
             let! unknown = reason ()
             Expect.stringEnds unknown "nothing was written, try again. No leader is known." "before any leader was heard of"
             let! _ = fake.Append(2L, 1L, (0L, 0L), 0L, [])
-            let! known = reason ()
-            Expect.stringEnds known "Node 2 is not reachable: a puppet does not do that" "what became of the last attempt"
+            let! currentReason = reason ()
+            Expect.stringEnds currentReason "Node 2 is not reachable: a puppet does not do that" "what became of the last attempt"
         }
 
 let private stopped =
@@ -139,11 +139,11 @@ let private stopped =
     <| fun () ->
         task {
             use directory = new TemporaryDirectory()
-            use fake = new GroupWithFakePeers(directory.Path, 3, untimed)
+            use fake = new GroupWithFakePeers(directory.Path, 3, noTimerOptions)
             do! fake.Start()
             let waiting = fake.Group.ProposeAsync(PutCommand(bytes "key", bytes "1", false), CancellationToken.None).AsTask()
-            do! soon (fake.Group.DisposeAsync().AsTask())
-            let! outcome = soonResult waiting
+            do! await (fake.Group.DisposeAsync().AsTask())
+            let! outcome = awaitResult waiting
             Expect.equal outcome.Failure GroupFailure.Stopped "nothing happened: it can be asked of the next"
         }
 
@@ -153,10 +153,10 @@ let private reelected =
         task {
             use directory = new TemporaryDirectory()
             // No time limit ends the transfer.
-            let options = quickTransferring (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
+            let options = fastOptionsWithCampaign (TimeSpan.FromHours 1.) ConsensusEngine.Raft (TimeSpan.FromSeconds 60.)
             use site = new Site(directory.Path, 3, [ 7L ], options)
             do! site.Start()
-            let! leader = site.Leader(7L, site.Ids)
+            let! leader = site.WaitForLeader(7L, site.Ids)
             let others = List.except [ leader ] site.Ids
             let target, third = others[0], others[1]
             let group = site.Node(leader).Group 7L
@@ -178,9 +178,9 @@ let private reelected =
             let transfer = group.TransferLeadershipAsync([| target |], CancellationToken.None)
             let write = propose group "key" "value"
             isolate others
-            do! soon (steppedDown ())
+            do! await (steppedDown ())
             isolate [ third ]
-            do! soon transfer
+            do! await transfer
             let! outcome = write
             Expect.equal outcome.Failure GroupFailure.None "applied"
             Expect.equal group.LeaderNodeId leader "by the same node"

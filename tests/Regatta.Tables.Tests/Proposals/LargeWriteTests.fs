@@ -27,7 +27,7 @@ let private replicated engine =
 
             for id in site.Ids do
                 let table = site.Group(id, group)
-                do! soon (table.WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
+                do! await (table.WaitForRevisionAsync(revision, CancellationToken.None).AsTask())
                 Expect.equal (get table "large" |> Option.map (fun (value, _) -> value.Length)) (Some large.Length) $"node {id}"
         }
 

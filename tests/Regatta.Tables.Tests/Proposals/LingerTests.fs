@@ -13,12 +13,12 @@ open Regatta.Tables.Tests.ProposalLog
 let private ms (number: float) = TimeSpan.FromMilliseconds number
 
 /// An entry with the first caller's command is committed after so long, while a second caller waits.
-let private round (log: Log) (time: FakeTimeProvider) (took: TimeSpan) number =
+let private round (log: FakeLog) (time: FakeTimeProvider) (took: TimeSpan) number =
     let _ = log.Propose(put number 1)
     let entry = log.Next()
     let second = log.Propose(put (number + 1) 1)
     time.Advance took
-    entry.Waiters.Committed()
+    entry.Waiters.OnCommitted()
     let waits = log.Batcher.IsLingering
     apply entry 1
     waits, second
@@ -30,7 +30,7 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let log = Log(options, time)
+                  let log = FakeLog(options, time)
                   let waits, _ = round log time (ms 5.) 1
                   Expect.isTrue waits "the first caller may be about to come back"
                   let _ = log.Propose(put 3 1)
@@ -41,7 +41,7 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let log = Log(options, time)
+                  let log = FakeLog(options, time)
                   let _ = round log time (ms 5.) 1
                   time.Advance(ms 19.)
                   Expect.isTrue log.Batcher.IsLingering "it waits"
@@ -53,31 +53,31 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let log = Log(options, time)
+                  let log = FakeLog(options, time)
                   let _ = round log time (ms 1.) 1
                   let second = log.Next()
                   Expect.equal (numbers second) [ 2 ] "a short round"
                   let _ = [ for number in 3..10 -> log.Propose(put number 1) ]
                   time.Advance(ms 5.)
-                  second.Waiters.Committed()
+                  second.Waiters.OnCommitted()
                   let many = log.Next()
                   Expect.equal (numbers many) [ 3..10 ] "many callers"
                   time.Advance(ms 5.)
-                  let alone = Log(options, time)
-                  let _ = alone.Propose(put 1 1)
-                  let entry = alone.Next()
+                  let singleCaller = FakeLog(options, time)
+                  let _ = singleCaller.Propose(put 1 1)
+                  let entry = singleCaller.Next()
                   time.Advance(ms 5.)
-                  entry.Waiters.Committed()
+                  entry.Waiters.OnCommitted()
                   apply entry 1
-                  let _ = alone.Propose(put 2 1)
-                  Expect.equal (numbers (alone.Next())) [ 2 ] "one caller"
+                  let _ = singleCaller.Propose(put 2 1)
+                  Expect.equal (numbers (singleCaller.Next())) [ 2 ] "one caller"
               }
 
           taskCase "is not tried again for a while after it was in vain"
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let log = Log(options, time)
+                  let log = FakeLog(options, time)
 
                   /// Whether the entry with the second caller's command had to wait.
                   let waits number =
@@ -96,9 +96,9 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let log = Log(options, time)
+                  let log = FakeLog(options, time)
                   let _ = round log time (ms 5.) 1
-                  log.Batcher.Hold()
+                  log.Batcher.Pause()
                   let _ = log.Propose(put 3 1)
                   time.Advance(ms 20.)
                   Expect.isFalse log.Batcher.IsLingering "the time is up"
@@ -111,11 +111,11 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let log = Log(options, time)
+                  let log = FakeLog(options, time)
                   let _, second = round log time (ms 5.) 1
                   log.Batcher.Close(GroupFailure.Stopped, "closed")
-                  let! told = outcome second
-                  Expect.equal told.Failure GroupFailure.Stopped "the second caller"
+                  let! result = outcome second
+                  Expect.equal result.Failure GroupFailure.Stopped "the second caller"
                   time.Advance(ms 20.)
                   Expect.equal log.Count 0 "no entry any more"
               } ]

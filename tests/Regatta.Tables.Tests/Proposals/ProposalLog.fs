@@ -17,11 +17,11 @@ open Regatta.RaftLog.Tests.Fixtures
 
 /// An entry as the log would get it.
 [<NoComparison; NoEquality>]
-type Proposed = { Payload: byte array; Waiters: IProposalWaiters; Ended: TaskCompletionSource }
+type PendingEntry = { Payload: byte array; Waiters: IProposalWaiters; Ended: TaskCompletionSource }
 
 /// Keeps proposed entries until the test completes them.
-type Log(options: GroupOptions, time: TimeProvider) =
-    let proposals = new BlockingCollection<Proposed>()
+type FakeLog(options: GroupOptions, time: TimeProvider) =
+    let proposals = new BlockingCollection<PendingEntry>()
     let mutable refusal = Nullable<ProposalOutcome>()
 
     let propose (payload: ReadOnlyMemory<byte>) (waiters: IProposalWaiters) =
@@ -34,7 +34,7 @@ type Log(options: GroupOptions, time: TimeProvider) =
         proposed.Ended.Task
 
     let batcher =
-        Batcher(
+        ProposalBatcher(
             options,
             time,
             (fun () -> 0L),
@@ -44,7 +44,7 @@ type Log(options: GroupOptions, time: TimeProvider) =
             (fun work -> ThreadPool.UnsafeQueueUserWorkItem(work, false) |> ignore)
         )
 
-    new(options) = Log(options, TimeProvider.System)
+    new(options) = FakeLog(options, TimeProvider.System)
     member _.Batcher = batcher
 
     member _.Refusal
@@ -53,9 +53,9 @@ type Log(options: GroupOptions, time: TimeProvider) =
 
     /// The next entry that the batcher hands over.
     member _.Next() =
-        let mutable proposed = Unchecked.defaultof<Proposed>
+        let mutable proposed = Unchecked.defaultof<PendingEntry>
 
-        if proposals.TryTake(&proposed, patience) then proposed else failtest "no entry was proposed"
+        if proposals.TryTake(&proposed, testTimeout) then proposed else failtest "no entry was proposed"
 
     member _.Count = proposals.Count
 
@@ -66,7 +66,7 @@ let put (number: int) (size: int) =
     PutCommand(ReadOnlyMemory(BitConverter.GetBytes number), ReadOnlyMemory(Array.create size (byte number)), false) :> TableCommand
 
 /// The numbers of the puts in an entry, in their order.
-let numbers (proposed: Proposed) =
+let numbers (proposed: PendingEntry) =
     let mutable reader = EntryReader(ReadOnlyMemory proposed.Payload)
     let mutable command: TableCommand | null = null
     let found = ResizeArray()
@@ -78,16 +78,16 @@ let numbers (proposed: Proposed) =
 
     List.ofSeq found
 
-let apply (proposed: Proposed) (firstRevision: int) =
+let apply (proposed: PendingEntry) (firstRevision: int) =
     let count = (numbers proposed).Length
 
     for position in 0 .. count - 1 do
         proposed.Waiters.Set(position, PutResult(int64 (firstRevision + position), null))
 
-    proposed.Waiters.Committed()
-    proposed.Waiters.Applied()
+    proposed.Waiters.OnCommitted()
+    proposed.Waiters.OnApplied()
     proposed.Ended.SetResult()
 
-let outcome (task: Task<ProposalOutcome>) = soonResult task
+let outcome (task: Task<ProposalOutcome>) = awaitResult task
 
 let options = GroupOptions()

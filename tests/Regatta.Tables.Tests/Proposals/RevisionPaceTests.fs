@@ -16,20 +16,31 @@ let private clock = RevisionClock.At now
 let private write = DummyCommand() :> TableCommand
 
 /// The revisions that a table takes in a second, if it gets so many commands each millisecond and commits take no time.
-let private takenInASecond (start: DateTimeOffset) (first: int64) (command: TableCommand) (count: int) =
+let private revisionsPerSecond (start: DateTimeOffset) (first: int64) (command: TableCommand) (count: int) =
     let time, runs = FakeTimeProvider start, Queue<IThreadPoolWorkItem>()
-    let taken = ref 0L
+    let revisionCount = ref 0L
 
     let commit (batch: ProposalBatch) =
-        taken.Value <- taken.Value + int64 (batch.Callers.Length * (if command :? ReleaseCommand then Staging.Stride else 1))
-        batch.Applied()
+        revisionCount.Value <-
+            revisionCount.Value
+            + int64 (batch.Proposals.Length * (if command :? ReleaseCommand then StagedRevisionScheme.RevisionStride else 1))
+
+        batch.OnApplied()
         Task.CompletedTask
 
-    let options = GroupOptions(EntryCommands = count)
-    let revision () = first + taken.Value
+    let options = GroupOptions(MaxEntryCommands = count)
+    let revision () = first + revisionCount.Value
 
     let batcher =
-        Batcher(options, time, revision, (fun _ batch -> commit batch), (fun _ -> Nullable()), ignore, (fun run -> runs.Enqueue run))
+        ProposalBatcher(
+            options,
+            time,
+            revision,
+            (fun _ batch -> commit batch),
+            (fun _ -> Nullable()),
+            ignore,
+            (fun run -> runs.Enqueue run)
+        )
 
     for _ in 1..1000 do
         for _ in 1..count do
@@ -40,7 +51,7 @@ let private takenInASecond (start: DateTimeOffset) (first: int64) (command: Tabl
 
         time.Advance(TimeSpan.FromMilliseconds 1.)
 
-    taken.Value
+    revisionCount.Value
 
 let tests =
     testList
@@ -49,12 +60,12 @@ let tests =
               [ "a table after a history break", now, clock, write, 120
                 "a table that is ahead of the clock", now, 2L * clock, write, 120
                 "a table on a node whose clock was never set", DateTimeOffset.UnixEpoch, clock, write, 120
-                "a ring", now, clock, ReleaseCommand(Incarnation(Guid.Empty, 1L), 2L, 66L, Staging(1, 1L, 1L)), 2 ] do
+                "a ring", now, clock, ReleaseCommand(Incarnation(Guid.Empty, 1L), 2L, 66L, StagedRevisionScheme(1, 1L, 1L)), 2 ] do
               testCase $"{subject} takes revisions at half the rate of the clock" (fun () ->
-                  let taken = takenInASecond start first command count
-                  Expect.isLessThan (abs (taken - RevisionClock.PerSecond / 2L)) 1000L $"it took {taken}")
+                  let revisionCount = revisionsPerSecond start first command count
+                  Expect.isLessThan (abs (revisionCount - RevisionClock.RevisionsPerSecond / 2L)) 1000L $"it took {revisionCount}")
 
           for subject, start, first in
-              [ "a table that is two minutes behind the clock", now, clock - 2L * RevisionClock.Skew
+              [ "a table that is two minutes behind the clock", now, clock - 2L * RevisionClock.MaxSkewRevisions
                 "a table without a history break", DateTimeOffset.UnixEpoch, 1L ] do
-              testCase $"{subject} never waits" (fun () -> Expect.equal (takenInASecond start first write 120) 120_000L "revisions") ]
+              testCase $"{subject} never waits" (fun () -> Expect.equal (revisionsPerSecond start first write 120) 120_000L "revisions") ]

@@ -23,7 +23,7 @@ let private site first (body: ChangingSite -> Task<unit>) =
     task {
         use directory = new TemporaryDirectory()
         use site = new ChangingSite(directory.Path, first)
-        do! site.Begin()
+        do! site.Start()
         do! site.Create table
         do! body site
     }
@@ -31,14 +31,14 @@ let private site first (body: ChangingSite -> Task<unit>) =
 /// While keys are written to the table. None of them may be missing at the end.
 let private underLoad (site: ChangingSite) (body: unit -> Task<unit>) =
     task {
-        use ending = new CancellationTokenSource()
-        let load = Task.Run<Collections.Generic.List<string> * TimeSpan>(fun () -> writing site table ending.Token)
+        use cancellation = new CancellationTokenSource()
+        let load = Task.Run<Collections.Generic.List<string> * TimeSpan>(fun () -> writeUntilStopped site table cancellation.Token)
         do! body ()
-        ending.Cancel()
-        let! acknowledged, longest = soonResult load
+        cancellation.Cancel()
+        let! acknowledged, maxLatency = awaitResult load
         Expect.isNonEmpty acknowledged "there were writes"
         do! site.ExpectKeys(table, acknowledged)
-        printfn $"{acknowledged.Count} writes, the longest took {longest.TotalMilliseconds:F0} ms"
+        printfn $"{acknowledged.Count} writes, the longest took {maxLatency.TotalMilliseconds:F0} ms"
     }
 
 let private changes =
@@ -106,7 +106,7 @@ let private changes =
 
                   do! site.Restart(4L, [ 1L .. 5L ])
                   do! site.ExpectKeys(table, [])
-                  do! site.Sees(4L, (fun nodes -> [ for node in nodes -> node.Id ] = [ 1L; 2L; 3L; 4L; 6L ]))
+                  do! site.WaitForMembership(4L, (fun nodes -> [ for node in nodes -> node.Id ] = [ 1L; 2L; 3L; 4L; 6L ]))
               })
 
       taskCase "a node that was away when a table began learns from its leader who the members are"
@@ -120,7 +120,7 @@ let private changes =
                   do! site.Restart(3L, [ 1L; 2L; 3L ])
                   do! site.ExpectKeys(table + 1L, [ "k" ])
                   // It votes again: with it there is a majority of four.
-                  do! site.IsMember(3L, 3L)
+                  do! site.WaitUntilMember(3L, 3L)
                   do! site.Crash 1L
                   let! _ = put (site.Group(3L, table + 1L)) "again" "v"
                   ()
@@ -141,7 +141,7 @@ let private changes =
                   do! site.Restart(3L, [ 1L; 2L; 3L; 4L ])
                   do! site.ExpectKeys(table, [ "k" ])
                   // Through node 4 it learns where node 5 is.
-                  do! site.Sees(3L, List.exists (fun node -> node.Id = 5L && node.IsConnected))
+                  do! site.WaitForMembership(3L, List.exists (fun node -> node.Id = 5L && node.IsConnected))
                   do! site.Crash 4L
                   let! _ = put (site.Group(5L, table)) "again" "v"
                   do! site.ExpectKeys(table, [ "again" ])
@@ -151,15 +151,15 @@ let private changes =
       <| fun () ->
           site [ 1L ] (fun site ->
               task {
-                  let! obstacle = site.Change(1L, 2L, site.Address 2L)
-                  Expect.equal obstacle "" "added"
+                  let! error = site.ChangeMember(1L, 2L, site.Address 2L)
+                  Expect.equal error "" "added"
                   do! site.StartNode(2L, [ 1L; 2L ], true)
 
                   for group in [ 1L; table ] do
                       let! _ = site.StartGroup(2L, group)
                       ()
 
-                  do! site.IsMember(1L, 2L)
+                  do! site.WaitUntilMember(1L, 2L)
                   // Still recovering: it was not told that it has all tables.
                   do! site.Create(table + 1L)
                   let! _ = put (site.Group(2L, table + 1L)) "k" "v"
@@ -180,7 +180,7 @@ let private changes =
                               Regatta.Storage.DataDirectory.NodeRole.Leader,
                               4L
                           ))
-                          _.Identity.Store
+                          _.Identity.StoreId
 
                   let before = store ()
                   let copy = site.PathOf 4L + ".copy"
@@ -203,11 +203,11 @@ let private changes =
                   do! site.Crash 4L
                   Directory.Delete(site.PathOf 4L, true)
                   do! site.StartNode(4L, [ 1L .. 5L ], true)
-                  let coming = site.Open 4L
-                  do! site.WaitsFor(4L, "waiting for node 3: all other nodes must answer")
-                  Expect.isFalse coming.IsCompleted "and it waits"
+                  let opening = site.Open 4L
+                  do! site.WaitForProgress(4L, "waiting for node 3: all other nodes must answer")
+                  Expect.isFalse opening.IsCompleted "and it waits"
                   do! site.Restart(3L, [ 1L; 2L; 3L ])
-                  do! soon coming
+                  do! await opening
                   do! site.ExpectKeys(table, [])
               })
 
@@ -216,16 +216,16 @@ let private changes =
           site [ 1L ] (fun site ->
               task {
                   site.IsReady <- false
-                  let! obstacle = site.Change(1L, 2L, site.Address 2L)
-                  Expect.equal obstacle "" "added"
+                  let! error = site.ChangeMember(1L, 2L, site.Address 2L)
+                  Expect.equal error "" "added"
                   do! site.StartNode(2L, [ 1L; 2L ], true)
                   do! site.Open 2L
                   // Only the catalogue's group lacks it.
-                  do! site.Sees(1L, List.exists (fun node -> node.Id = 2L && node.Votes = 1))
+                  do! site.WaitForMembership(1L, List.exists (fun node -> node.Id = 2L && node.VoterGroupCount = 1))
                   do! site.Crash 2L
-                  do! site.Sees(1L, List.exists (fun node -> not node.IsConnected))
+                  do! site.WaitForMembership(1L, List.exists (fun node -> not node.IsConnected))
                   site.IsReady <- true
-                  do! site.Looks()
+                  do! site.WaitForMembershipChecks()
                   let! _ = put (site.Group(1L, 1L)) "k" "v"
                   ()
               })
@@ -234,14 +234,14 @@ let private changes =
       <| fun () ->
           site [ 1L; 2L; 3L ] (fun site ->
               task {
-                  let! obstacle = site.Change(1L, 4L, site.Address 4L)
-                  Expect.equal obstacle "" "added"
+                  let! error = site.ChangeMember(1L, 4L, site.Address 4L)
+                  Expect.equal error "" "added"
                   do! site.StartNode(4L, [ 1L .. 4L ], true)
-                  let entries () = (nonNull ((site.Host 1L).Groups.Find table)).Entries
+                  let entries () = (nonNull ((site.Host 1L).Groups.Find table)).Log
 
                   do!
-                      untilSo (fun () ->
-                          match entries().NewestMembers with
+                      pollUntil (fun () ->
+                          match entries().LatestMembers with
                           | null -> false
                           | members -> members.Membership.Learners.Contains 4)
 
@@ -255,9 +255,9 @@ let private changes =
           task {
               use directory = new TemporaryDirectory()
               use site = new ChangingSite(directory.Path, [ 1L; 2L; 3L ], leaderTimeout = TimeSpan.FromMilliseconds 500.)
-              do! site.Begin()
+              do! site.Start()
               let catalogue = site.Group(1L, 1L)
-              do! untilSo (fun () -> catalogue.LeaderNodeId <> 0L)
+              do! pollUntil (fun () -> catalogue.LeaderNodeId <> 0L)
               let leader = max 1L catalogue.LeaderNodeId
 
               for id in List.except [ leader ] site.Ids do
@@ -265,7 +265,7 @@ let private changes =
 
               // If it still leads, it appends the entry, which a later leader may commit.
               let change = (site.Host leader).Membership.AddAsync(4, site.Address 4L, CancellationToken.None)
-              do! untilSo (fun () -> change.IsCompleted)
+              do! pollUntil (fun () -> change.IsCompleted)
               Expect.throwsT<TimeoutException> (fun () -> change.GetAwaiter().GetResult() |> ignore) "its outcome is unknown"
           }
 
@@ -273,8 +273,8 @@ let private changes =
       <| fun () ->
           site [ 1L; 2L; 3L ] (fun site ->
               task {
-                  let! obstacle = site.Change(2L, 4L, site.Address 4L)
-                  Expect.equal obstacle "" "added"
+                  let! error = site.ChangeMember(2L, 4L, site.Address 4L)
+                  Expect.equal error "" "added"
                   do! site.StartNode(4L, [ 1L .. 4L ], true)
 
                   for id in [ 1L .. 4L ] do
@@ -282,35 +282,35 @@ let private changes =
 
                   do! Task.WhenAll [| for id in [ 1L; 2L; 3L ] -> site.Restart(id, [ 1L; 2L; 3L ]) :> Task |]
                   do! site.Restart(4L, [ 1L .. 4L ])
-                  do! site.IsMember(3L, 4L)
+                  do! site.WaitUntilMember(3L, 4L)
                   do! site.Remove(4L, 3L)
               }) ]
 
 /// Asks one node after the other until it is so.
-let rec private untilOne (site: ChangingSite) (random: Random) (isSo: int64 -> Task<bool>) : Task<unit> =
+let rec private pollNodes (site: ChangingSite) (random: Random) (condition: int64 -> Task<bool>) : Task<unit> =
     task {
         let ids = site.Ids
 
         let! isDone =
             task {
                 try
-                    return! isSo ids[random.Next ids.Length]
+                    return! condition ids[random.Next ids.Length]
                 with :? Collections.Generic.KeyNotFoundException ->
                     return false
             }
 
         if not isDone then
             do! Task.Delay 10
-            return! untilOne site random isSo
+            return! pollNodes site random condition
     }
 
 /// Nodes come and go while one after the other is killed and started again. An operator repeats a command that has failed.
-let private drill seed =
+let private membershipChurn seed =
     let random = Random seed
 
     site [ 1L; 2L; 3L ] (fun site ->
         task {
-            use ending = new CancellationTokenSource()
+            use cancellation = new CancellationTokenSource()
             // Those that may be killed now, each with the configuration of its first start.
             let stable = Collections.Concurrent.ConcurrentDictionary<int64, int64 list>()
 
@@ -321,15 +321,15 @@ let private drill seed =
                 task {
                     let random = Random(seed + 1)
 
-                    while not ending.IsCancellationRequested do
+                    while not cancellation.IsCancellationRequested do
                         let ids = Seq.sort stable.Keys |> Array.ofSeq
                         let id = ids[random.Next ids.Length]
-                        let known = stable[id]
+                        let configuredIds = stable[id]
 
                         if random.Next 3 > 0 then
                             do! site.Crash id
                             do! Task.Delay(random.Next 200)
-                            do! site.Restart(id, known)
+                            do! site.Restart(id, configuredIds)
                         else
                             // Its leaders are deposed in the middle of what they do.
                             for group in site.Groups do
@@ -347,23 +347,23 @@ let private drill seed =
                         do! Task.Delay(random.Next 200)
                 }
 
-            let until = untilOne site random
-            let shows isSo asked = Task.FromResult(Seq.exists isSo (site.Host asked).Membership.Nodes)
+            let until = pollNodes site random
+            let hasNode condition viaNode = Task.FromResult(Seq.exists condition (site.Host viaNode).Membership.Nodes)
 
             let change id address =
-                until (fun asked ->
+                until (fun viaNode ->
                     task {
                         use limit = new CancellationTokenSource(TimeSpan.FromSeconds 2.)
-                        let membership = (site.Host asked).Membership
+                        let membership = (site.Host viaNode).Membership
 
                         try
-                            let! obstacle =
+                            let! error =
                                 if address = "" then
                                     membership.RemoveAsync(int id, limit.Token)
                                 else
                                     membership.AddAsync(int id, address, limit.Token)
 
-                            return isNull obstacle
+                            return isNull error
                         with :? OperationCanceledException ->
                             return false
                     })
@@ -372,7 +372,7 @@ let private drill seed =
                 underLoad site (fun () ->
                     task {
                         let mutable last = 3L
-                        let following = site.Follow ending.Token
+                        let following = site.OpenNewTables cancellation.Token
 
                         for step in 1L .. 8L do
                             site.Announce(table + step)
@@ -380,38 +380,38 @@ let private drill seed =
                             if stable.Count < 4 || (stable.Count < 6 && random.Next 2 = 0) then
                                 last <- last + 1L
                                 let id = last
-                                let known = id :: List.ofSeq stable.Keys
-                                do! soon (change id (site.Address id))
-                                do! site.StartNode(id, known, true)
+                                let configuredIds = id :: List.ofSeq stable.Keys
+                                do! await (change id (site.Address id))
+                                do! site.StartNode(id, configuredIds, true)
                                 do! site.Open id
-                                do! soon (until (shows (fun node -> node.Id = id && node.State = MemberState.Member)))
-                                stable[id] <- known
+                                do! await (until (hasNode (fun node -> node.Id = id && node.State = MemberState.Member)))
+                                stable[id] <- configuredIds
                             else
                                 let id = Seq.item (random.Next stable.Count) (Seq.sort stable.Keys)
                                 stable.TryRemove id |> ignore
-                                do! soon (change id "")
+                                do! await (change id "")
 
                                 do!
-                                    soon (
-                                        until (fun asked ->
-                                            if asked = id then
+                                    await (
+                                        until (fun viaNode ->
+                                            if viaNode = id then
                                                 Task.FromResult false
                                             else
                                                 Task.FromResult(
                                                     Seq.forall
                                                         (fun (node: MemberNode) -> node.Id <> id)
-                                                        (site.Host asked).Membership.Nodes
+                                                        (site.Host viaNode).Membership.Nodes
                                                 ))
                                     )
 
-                        ending.Cancel()
+                        cancellation.Cancel()
                         do! killing
                         let! opening = following
 
                         for id in site.Ids do
                             if not (stable.ContainsKey id) then do! site.Crash id
 
-                        do! soon (Task.WhenAll opening)
+                        do! await (Task.WhenAll opening)
 
                         for id in site.Ids do
                             do! site.Open id
@@ -428,7 +428,7 @@ let private drills =
           <| fun () ->
               task {
                   try
-                      do! drill (Seed.current + number)
+                      do! membershipChurn (Seed.current + number)
                   with e ->
                       failtest $"seed {Seed.current + number} (repeat: REGATTA_TEST_SEED={Seed.current}): {e}"
               } ]
@@ -438,14 +438,14 @@ let private refusals =
       <| fun () ->
           site [ 1L; 2L; 3L ] (fun site ->
               task {
-                  let refused id address (why: string) =
+                  let refused id address (reason: string) =
                       task {
-                          let! obstacle = site.Change(2L, id, address)
-                          Expect.stringContains obstacle why $"node {id}, {address}"
+                          let! error = site.ChangeMember(2L, id, address)
+                          Expect.stringContains error reason $"node {id}, {address}"
                       }
 
                   do! refused 9L "" "node 9 is not a node of this site; its nodes are 1, 2, 3"
-                  let! added = site.Change(2L, 4L, site.Address 4L)
+                  let! added = site.ChangeMember(2L, 4L, site.Address 4L)
                   Expect.equal added "" "one can be added"
                   do! refused 5L (site.Address 5L) "node 4 has not joined yet: start it, or remove it"
                   do! refused 3L "" "node 4 has not joined yet"
@@ -455,7 +455,7 @@ let private refusals =
                   do! refused 4L (site.Address 4L) "node 4 was removed, and ids cannot be reused: use a new id, such as 5"
 
                   do! site.Crash 3L
-                  do! untilSo (fun () -> Seq.exists (fun (node: MemberNode) -> not node.IsConnected) (site.Host 1L).Membership.Nodes)
+                  do! pollUntil (fun () -> Seq.exists (fun (node: MemberNode) -> not node.IsConnected) (site.Host 1L).Membership.Nodes)
                   do! refused 2L "" "only 1 of the remaining 2 nodes can be reached, which is not a majority: node 3"
                   do! site.Remove(1L, 3L)
               })
@@ -465,22 +465,22 @@ let private refusals =
           site [ 1L; 2L; 3L ] (fun site ->
               task {
                   // Node 4 never starts, and gets another address each time. Two of the nodes do not lead.
-                  for asked in site.Ids do
-                      let address = site.Address(3L + asked)
-                      let syncing = site.DelayLog(asked, TimeSpan.FromMilliseconds 200.)
-                      let! obstacle = site.Change(asked, 4L, address)
-                      let listed = [ for node in (site.Host asked).Membership.Nodes -> node.Id, node.Address ]
-                      Expect.equal obstacle "" "changed"
-                      Expect.contains listed (4L, address) $"at node {asked}"
-                      do! soon syncing
+                  for viaNode in site.Ids do
+                      let address = site.Address(3L + viaNode)
+                      let syncing = site.DelayLog(viaNode, TimeSpan.FromMilliseconds 200.)
+                      let! error = site.ChangeMember(viaNode, 4L, address)
+                      let listed = [ for node in (site.Host viaNode).Membership.Nodes -> node.Id, node.Address ]
+                      Expect.equal error "" "changed"
+                      Expect.contains listed (4L, address) $"at node {viaNode}"
+                      do! await syncing
               })
 
       taskCase "the only node stays"
       <| fun () ->
           site [ 1L ] (fun site ->
               task {
-                  let! obstacle = site.Change(1L, 1L, "")
-                  Expect.equal obstacle "node 1 is the only node of the site" "refused"
+                  let! error = site.ChangeMember(1L, 1L, "")
+                  Expect.equal error "node 1 is the only node of the site" "refused"
               }) ]
 
 let private encodings =
@@ -490,10 +490,10 @@ let private encodings =
               [ ListedNode(1, "a:1", Guid.Empty); ListedNode(4, "[::1]:8445", Nullable()); ListedNode(63, "b:2", Guid.NewGuid()) ]
 
           let list = NodeList(Collections.Immutable.ImmutableArray.CreateRange nodes, NodeSet.Of [ 2; 3 ], 10001L)
-          let members note = GroupMembers(Membership(NodeSet.Of [ 1; 63 ], NodeSet.Of [ 4 ]), ReadOnlyMemory note)
-          let decode (note: byte array) = NodeList.Of(GroupMembers.Decode(ReadOnlyMemory((members note).Encode())))
+          let members metadata = GroupMembers(Membership(NodeSet.Of [ 1; 63 ], NodeSet.Of [ 4 ]), ReadOnlyMemory metadata)
+          let decode (metadata: byte array) = NodeList.Decode(GroupMembers.Decode(ReadOnlyMemory((members metadata).Encode())))
           let read = nonNull (decode (list.Encode()))
-          Expect.equal (List.ofSeq read.Nodes, read.Former, read.LastGroup) (nodes, list.Former, list.LastGroup) "the same"
+          Expect.equal (List.ofSeq read.Nodes, read.RemovedIds, read.LastGroupId) (nodes, list.RemovedIds, list.LastGroupId) "the same"
           Expect.isNull (decode [||]) "no list"
 
           for length in 1 .. list.Encode().Length - 1 do

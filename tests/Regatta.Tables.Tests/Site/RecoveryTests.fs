@@ -29,13 +29,18 @@ let private others (fetched: TaskCompletionSource<int64>) =
 
     let answer id method (request: ReadOnlyMemory<byte>) : byte array =
         match method with
-        | PeerMethod.Site -> GroupRecovery.Answer(Nullable term).ToArray()
+        | PeerMethod.Site -> GroupRecovery.EncodeTermReply(Nullable term).ToArray()
         | PeerMethod.ReadIndex when id = 1L ->
             let index = Interlocked.Increment &confirmed - 1L
-            PeerMessages.EncodeOutcome(GroupFailure.None, null, ReadOnlySpan(PeerMessages.Numbers(ReadOnlySpan [| index; term |])))
-        | PeerMethod.ReadIndex -> PeerMessages.EncodeOutcome(GroupFailure.NoLeader, "another one leads", ReadOnlySpan())
+
+            PeerMessageCodec.EncodeOutcome(
+                GroupFailure.None,
+                null,
+                ReadOnlySpan(PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| index; term |]))
+            )
+        | PeerMethod.ReadIndex -> PeerMessageCodec.EncodeOutcome(GroupFailure.NoLeader, "another one leads", ReadOnlySpan())
         | PeerMethod.SnapshotOpen ->
-            fetched.TrySetResult (SnapshotOpenRequest.Decode request.Span).LeastIndex |> ignore
+            fetched.TrySetResult (SnapshotOpenRequest.Decode request.Span).MinIndex |> ignore
             raise (PeerCallException "that is all that the test wants to know")
         | other -> failtest $"{other} is not expected"
 
@@ -53,27 +58,28 @@ let private recovery (directory: NodeDirectory) log members =
         log,
         members,
         GroupOptions(),
-        StartProgress(),
+        StartupStatus(),
         (fun _ _ -> Task.CompletedTask),
         TimeProvider.System,
         NullLoggerFactory.Instance
     )
 
 /// Node 3 is leader in the term before that of its newest entries until someone asks for its state: then it has lost an election, and won the next one.
-type private ReelectedPeer(node: ServingNode) =
+type private ReelectedPeer(node: SourceNode) =
     let state = DirectPeer(node, 1L)
-    let mutable leads = 2L
+    let mutable leaderId = 2L
 
-    member private _.Answer(group, method, request, token) =
+    member private _.Handle(group, method, request, token) =
         task {
             match method with
-            | PeerMethod.Site when MembersRequest.Is request -> return MembersRequest.Answer(request, null, Int64.MaxValue)
-            | PeerMethod.Site -> return GroupRecovery.Answer(Nullable leads)
+            | PeerMethod.Site when MembersRequest.IsMembersRequest request ->
+                return MembersRequest.EncodeReply(request, null, Int64.MaxValue)
+            | PeerMethod.Site -> return GroupRecovery.EncodeTermReply(Nullable leaderId)
             | PeerMethod.ReadIndex ->
-                let answer = PeerMessages.Numbers(ReadOnlySpan [| 0L; leads |])
-                return ReadOnlyMemory(PeerMessages.EncodeOutcome(GroupFailure.None, null, ReadOnlySpan answer))
+                let answer = PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| 0L; leaderId |])
+                return ReadOnlyMemory(PeerMessageCodec.EncodeOutcome(GroupFailure.None, null, ReadOnlySpan answer))
             | _ ->
-                if method = PeerMethod.SnapshotOpen then leads <- 3L
+                if method = PeerMethod.SnapshotOpen then leaderId <- 3L
                 return! (state :> IPeer).CallAsync(group, method, request, token)
         }
 
@@ -82,7 +88,7 @@ type private ReelectedPeer(node: ServingNode) =
         member _.IsConnected = true
         member _.Connection = null
         member _.TimeSinceLastMessage = TimeSpan.Zero
-        member peer.CallAsync(group, method, request, token) = peer.Answer(group, method, request, token)
+        member peer.CallAsync(group, method, request, token) = peer.Handle(group, method, request, token)
 
 let private laterTerm =
     taskCase "does not take a state that has entries of a later term than its leader's, because the lost disk may have voted in that term"
@@ -90,15 +96,15 @@ let private laterTerm =
         task {
             use path = new TemporaryDirectory()
             use failStop = new FailStop()
-            use serving = new ServingNode(Seed.current)
+            use sourceNode = new SourceNode(Seed.current)
             use directory = NodeDirectory.Open(path.Sub "node", NodeRole.Leader, 1L, Nullable NodeGroups.history)
             use log = openStore (path.Sub "log") failStop None
-            let peer = ReelectedPeer serving
+            let peer = ReelectedPeer sourceNode
             let recovery = recovery directory log (SiteMembers(1L, [ 1L; 3L ], (fun _ -> peer)))
             let spec = GroupSpec(SnapshotFixtures.group, "table", SnapshotFixtures.incarnation)
-            do! soon (recovery.RunAsync(spec, (fun () -> false), CancellationToken.None))
-            let hard = log.ReadHardState SnapshotFixtures.group
-            Expect.equal (hard.Value.Term, hard.Value.Vote) (3L, 3L) "it counts as a voter of the leader that it has the state of"
+            do! await (recovery.RunAsync(spec, (fun () -> false), CancellationToken.None))
+            let hardState = log.ReadHardState SnapshotFixtures.group
+            Expect.equal (hardState.Value.Term, hardState.Value.Vote) (3L, 3L) "it counts as a voter of the leader that it has the state of"
         }
 
 let tests =
@@ -115,14 +121,18 @@ let tests =
                   let members = SiteMembers(3L, [ 1L; 2L; 3L ], others fetched)
 
                   let recovery = recovery directory log members
-                  use ending = new CancellationTokenSource()
+                  use cancellation = new CancellationTokenSource()
 
                   let recovering =
-                      recovery.RunAsync(GroupSpec(7L, "table", Regatta.Core.Incarnation(history, 7L)), (fun () -> false), ending.Token)
+                      recovery.RunAsync(
+                          GroupSpec(7L, "table", Regatta.Core.Incarnation(history, 7L)),
+                          (fun () -> false),
+                          cancellation.Token
+                      )
 
-                  let! least = soonResult fetched.Task
-                  do! ending.CancelAsync()
+                  let! minIndex = awaitResult fetched.Task
+                  do! cancellation.CancelAsync()
                   do! recovering.ContinueWith(ignore<Task>, TaskScheduler.Default)
-                  Expect.equal least 1L "the least index: what the first confirmation committed is in it"
+                  Expect.equal minIndex 1L "the least index: what the first confirmation committed is in it"
               }
           laterTerm ]

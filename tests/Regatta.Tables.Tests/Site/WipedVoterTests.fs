@@ -18,25 +18,25 @@ open Regatta.Tables.Tests.GroupCalls
 open Regatta.Tables.Tests.HostedSite
 
 /// Stands for election as long as a transfer lasts. True: it leads.
-let private stands (site: HostedSite) (id: int64) =
+let private campaign (site: HostedSite) (id: int64) =
     task {
         let endpoint = site.Table(id, 7L).Endpoint
-        let! reply = soonResult (endpoint.HandleAsync(id, PeerMethod.Campaign, ReadOnlyMemory(), CancellationToken.None).AsTask())
-        return PeerMessages.DecodeNumber reply = 1L
+        let! reply = awaitResult (endpoint.HandleAsync(id, PeerMethod.Campaign, ReadOnlyMemory(), CancellationToken.None).AsTask())
+        return PeerMessageCodec.DecodeNumber reply = 1L
     }
 
 /// Up to where A and B are down, and B's disk is gone. C has what was written before.
 let private committedOnTwo (site: HostedSite) =
     task {
         do! site.Start 7L
-        let! a = site.Leader(7L, site.Ids)
+        let! a = site.WaitForLeader(7L, site.Ids)
         let others = List.except [ a ] site.Ids
         let b, c = others[0], others[1]
         let! before = put (site.Group(a, 7L)) "before" "1"
-        do! soon (site.Group(c, 7L).WaitForRevisionAsync(before, CancellationToken.None).AsTask())
+        do! await (site.Group(c, 7L).WaitForRevisionAsync(before, CancellationToken.None).AsTask())
         do! site.Crash c
         let! _ = put (site.Group(a, 7L)) "key" "value"
-        let history, founders = site.Node(a).Directory.Identity.History, site.Node(a).Directory.Identity.Founders
+        let history, founders = site.Node(a).Directory.Identity.HistoryId, site.Node(a).Directory.Identity.Founders
         do! site.Crash a
         do! site.Crash b
         site.Wipe b
@@ -51,24 +51,24 @@ let private recovers =
             use site = new HostedSite(directory.Path, 3L, DotNextEngine.Instance)
             let! a, b, c, _ = committedOnTwo site
             do! site.StartNode c
-            let! _ = soonResult (site.StartGroup(c, 7L))
+            let! _ = awaitResult (site.StartGroup(c, 7L))
             // It learns about the site from C.
             do! site.StartNode b
             Expect.equal (site.Node b).Directory.Identity.State NodeState.Recovering "another disk than the founder's"
             let recovering = site.StartGroup(b, 7L)
-            let! leads = stands site c
+            let! leads = campaign site c
             Expect.isFalse leads "nobody votes for C but itself"
             Expect.isFalse recovering.IsCompleted "one of the others is not enough"
             do! site.StartNode a
-            let! _ = soonResult (site.StartGroup(a, 7L))
-            let! back = soonResult recovering
+            let! _ = awaitResult (site.StartGroup(a, 7L))
+            let! recovered = awaitResult recovering
 
-            for group in [ site.Group(c, 7L); back; site.Group(a, 7L) ] do
+            for group in [ site.Group(c, 7L); recovered; site.Group(a, 7L) ] do
                 let! outcome = barrier group
                 Expect.isTrue outcome.Succeeded $"a linearizable read: {outcome.Reason}"
                 Expect.equal (get group "key") (Some("value", 2L)) "is there"
 
-            let! next = put back "after" "2"
+            let! next = put recovered "after" "2"
             Expect.equal next 3L "and B takes part again"
         }
 
@@ -79,20 +79,20 @@ let private votes =
             use directory = new TemporaryDirectory()
             use site = new HostedSite(directory.Path, 3L, DotNextEngine.Instance)
             let! _, b, c, (history, founders) = committedOnTwo site
-            site.Breaks <- Some RaftTraceCheck.TakesPartWithoutItsDisk
+            site.ExpectedViolation <- Some RaftTraceCheck.TakesPartWithoutItsDisk
 
             // The rule taken out: the new disk is taken for a founder's.
             using (NodeDirectory.OpenInSite(site.PathOf b, NodeRole.Leader, b)) (fun fresh ->
-                fresh.Join(history, founders.Add fresh.Identity.Store))
+                fresh.Join(history, founders.Add fresh.Identity.StoreId))
 
             do! site.StartNode c
-            let! _ = soonResult (site.StartGroup(c, 7L))
+            let! _ = awaitResult (site.StartGroup(c, 7L))
             do! site.StartNode b
-            let! _ = soonResult (site.StartGroup(b, 7L))
+            let! _ = awaitResult (site.StartGroup(b, 7L))
             let mutable leads = false
 
             while not leads do
-                let! elected = stands site c
+                let! elected = campaign site c
                 leads <- elected
 
             let group = site.Group(c, 7L)
@@ -108,7 +108,7 @@ let private inSite (count: int64) (test: HostedSite -> int64 -> int64 -> Task<un
         use directory = new TemporaryDirectory()
         use site = new HostedSite(directory.Path, count)
         do! site.Start 7L
-        let! leader = site.Leader(7L, site.Ids)
+        let! leader = site.WaitForLeader(7L, site.Ids)
         let! written = put (site.Group(leader, 7L)) "key" "value"
         do! test site leader written
     }
@@ -124,11 +124,11 @@ let private loseDisks (site: HostedSite) (lost: int64 list) =
         return [ for id in lost -> site.StartGroup(id, 7L) ]
     }
 
-let private isBack (recovering: Task<ITableGroup>) written =
+let private expectRecovered (recovering: Task<ITableGroup>) written =
     task {
-        let! back = soonResult recovering
-        do! soon (back.WaitForRevisionAsync(written, CancellationToken.None).AsTask())
-        Expect.equal (get back "key") (Some("value", written)) "has it again"
+        let! recovered = awaitResult recovering
+        do! await (recovered.WaitForRevisionAsync(written, CancellationToken.None).AsTask())
+        Expect.equal (get recovered "key") (Some("value", written)) "has it again"
     }
 
 let private asksAll =
@@ -138,23 +138,23 @@ let private asksAll =
             let others = List.except [ leader ] site.Ids
             let lost, silent = others[0], others[1]
             do! site.Crash silent
-            let! coming = loseDisks site [ lost ]
+            let! recoveries = loseDisks site [ lost ]
             // Three of the four others lead, follow and answer it, which would do if no vote were lost.
-            do! site.WaitsFor(lost, $"waiting for node {silent}: all other nodes must answer")
-            Expect.isFalse coming.Head.IsCompleted "and it waits"
+            do! site.WaitForProgress(lost, $"waiting for node {silent}: all other nodes must answer")
+            Expect.isFalse recoveries.Head.IsCompleted "and it waits"
             do! site.StartNode silent
-            let! _ = soonResult (site.StartGroup(silent, 7L))
-            do! isBack coming.Head written
+            let! _ = awaitResult (site.StartGroup(silent, 7L))
+            do! expectRecovered recoveries.Head written
         })
 
 let private twoOfFive =
     taskCase "and another one of five nodes return together, and neither can get the other's vote"
     <| inSite 5L (fun site leader written ->
         task {
-            let! coming = loseDisks site (site.Ids |> List.except [ leader ] |> List.truncate 2)
+            let! recoveries = loseDisks site (site.Ids |> List.except [ leader ] |> List.truncate 2)
 
-            for recovering in coming do
-                do! isBack recovering written
+            for recovering in recoveries do
+                do! expectRecovered recovering written
         })
 
 let private twoOfThree =
@@ -162,18 +162,18 @@ let private twoOfThree =
     <| inSite 3L (fun site leader _ ->
         task {
             let lost = List.except [ leader ] site.Ids
-            let! coming = loseDisks site lost
+            let! recoveries = loseDisks site lost
 
             for id in lost do
-                do! site.WaitsFor(id, "only 1 of the 2 other nodes have their data; at least 2 are needed")
+                do! site.WaitForProgress(id, "only 1 of the 2 other nodes have their data; at least 2 are needed")
 
-            Expect.isFalse (coming |> List.exists _.IsCompleted) "they wait"
+            Expect.isFalse (recoveries |> List.exists _.IsCompleted) "they wait"
 
-            do! soon ((site.Node lost[0] :> IAsyncDisposable).DisposeAsync().AsTask())
+            do! await ((site.Node lost[0] :> IAsyncDisposable).DisposeAsync().AsTask())
             do! site.Crash lost[1]
-            do! ended coming[0]
-            Expect.isTrue coming[0].IsCanceled "one can be stopped meanwhile"
-            let! cause = failure coming[1]
+            do! awaitCompletion recoveries[0]
+            Expect.isTrue recoveries[0].IsCanceled "one can be stopped meanwhile"
+            let! cause = failure recoveries[1]
             Expect.equal cause.Message "a test crashes the node" "the other one says that its disk has failed meanwhile"
         })
 

@@ -16,8 +16,8 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let rate = ByteRate(1000L, 100, time)
-                  let take (bytes: int) = rate.TakeAsync(bytes, CancellationToken.None).AsTask()
+                  let rate = ByteRateLimiter(1000L, 100, time)
+                  let take (bytes: int) = rate.AcquireAsync(bytes, CancellationToken.None).AsTask()
                   Expect.isTrue ((take 600).IsCompletedSuccessfully && (take 400).IsCompletedSuccessfully) "the burst"
                   let waiting = [| for _ in 1..5 -> take 100 |]
 
@@ -26,7 +26,7 @@ let tests =
                       time.Advance(TimeSpan.FromMilliseconds 99.)
                       Expect.isFalse waiting[served].IsCompleted "too early"
                       time.Advance(TimeSpan.FromMilliseconds 1.)
-                      do! soon waiting[served]
+                      do! await waiting[served]
 
                   time.Advance(TimeSpan.FromHours 1.)
                   Expect.isTrue (take 1000).IsCompletedSuccessfully "never more than a second's worth is saved"
@@ -37,16 +37,16 @@ let tests =
           <| fun () ->
               task {
                   let time = FakeTimeProvider()
-                  let rate = ByteRate(10L, 1000, time)
+                  let rate = ByteRateLimiter(10L, 1000, time)
 
                   Expect.isTrue
-                      (rate.TakeAsync(1000, CancellationToken.None).IsCompletedSuccessfully)
+                      (rate.AcquireAsync(1000, CancellationToken.None).IsCompletedSuccessfully)
                       "a whole chunk, though it is more than a second's worth"
 
                   use giveUp = new CancellationTokenSource()
-                  let waiting = rate.TakeAsync(1000, giveUp.Token).AsTask()
+                  let waiting = rate.AcquireAsync(1000, giveUp.Token).AsTask()
                   giveUp.Cancel()
-                  let! _ = failing waiting
+                  let! _ = exceptionOf waiting
                   time.Advance(TimeSpan.FromSeconds 100.)
-                  Expect.isTrue (rate.TakeAsync(1000, CancellationToken.None).IsCompletedSuccessfully) "after 100 s"
+                  Expect.isTrue (rate.AcquireAsync(1000, CancellationToken.None).IsCompletedSuccessfully) "after 100 s"
               } ]

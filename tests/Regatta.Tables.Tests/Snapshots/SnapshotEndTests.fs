@@ -23,17 +23,17 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(21)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(21)
+                  let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let mutable result = None
-                  let mutable ends = 0
+                  let mutable endCount = 0
 
                   while result.IsNone do
                       use cancellation = new CancellationTokenSource()
-                      let mutable left = 1 + 7 * ends
+                      let mutable left = 1 + 7 * endCount
 
-                      peer.Fate <-
+                      peer.Delivery <-
                           fun method ->
                               left <- left - 1
                               if left = 0 && method <> PeerMethod.SnapshotClose then cancellation.Cancel()
@@ -43,11 +43,11 @@ let tests =
                           let! fetched = node.Fetch(peer, 0L, cancellation.Token)
                           result <- Some fetched
                       with :? OperationCanceledException ->
-                          ends <- ends + 1
-                          Expect.equal peer.Running 0 "no call is under way"
+                          endCount <- endCount + 1
+                          Expect.equal peer.InFlightCount 0 "no call is under way"
 
-                  Expect.isGreaterThan ends 3 "it was cancelled"
-                  Expect.equal (contentOf result.Value.Paths.State) (serving.ContentAt 60L) "whole"
+                  Expect.isGreaterThan endCount 3 "it was cancelled"
+                  Expect.equal (contentOf result.Value.Paths.CompleteFiles) (sourceNode.ContentAt 60L) "whole"
               }
 
           taskCase "because a call is not answered in time names the call"
@@ -56,7 +56,7 @@ let tests =
                   use directory = new TemporaryDirectory()
                   let time = FakeTimeProvider()
                   use node = new FetchingNode(directory.Path, time)
-                  let asked = TaskCompletionSource()
+                  let requested = TaskCompletionSource()
 
                   let silent =
                       { new IPeer with
@@ -67,17 +67,17 @@ let tests =
 
                           member _.CallAsync(_, _, _, token) =
                               task {
-                                  asked.SetResult()
+                                  requested.SetResult()
                                   do! Task.Delay(Timeout.InfiniteTimeSpan, time, token)
                                   return ReadOnlyMemory<byte>()
                               } }
 
                   let fetch = node.Fetch silent
-                  do! soon asked.Task
+                  do! await requested.Task
                   time.Advance(TimeSpan.FromSeconds 59.)
                   Expect.isFalse fetch.IsCompleted "59 s"
                   time.Advance(TimeSpan.FromSeconds 1.)
-                  let! cause = failing fetch
+                  let! cause = exceptionOf fetch
                   Expect.isTrue (cause :? TimeoutException) $"{cause}"
                   Expect.equal cause.Message $"Node 3 did not answer SnapshotOpen of group {group} within 60 s." "which"
               }
@@ -86,14 +86,14 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(22)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(22)
+                  let peer = DirectPeer(sourceNode, 2L)
                   use node = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
                   let other = Incarnation(history, group + 1L)
 
                   let fetch =
                       SnapshotFetch(
-                          SnapshotPaths.OfLeader(node, group),
+                          SnapshotDownloadPaths.ForCatchUp(node, group),
                           group,
                           other,
                           fetchOptions,
@@ -101,7 +101,7 @@ let tests =
                           NullLogger<SnapshotFetch>.Instance
                       )
 
-                  let! cause = failing (fetch.RunAsync(peer, SnapshotOpenRequest 0L, CancellationToken.None))
+                  let! cause = exceptionOf (fetch.RunAsync(peer, SnapshotOpenRequest 0L, CancellationToken.None))
                   Expect.isTrue (cause :? System.IO.InvalidDataException && cause.Message.Contains(string other)) $"{cause}"
                   Expect.equal (peer.Calls PeerMethod.SnapshotRead) 0 "nothing was read"
               }
@@ -110,12 +110,12 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(23)
+                  use sourceNode = new SourceNode(23)
                   use node = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
 
                   let fetch =
                       SnapshotFetch(
-                          SnapshotPaths.OfLeader(node, 77L),
+                          SnapshotDownloadPaths.ForCatchUp(node, 77L),
                           77L,
                           incarnation,
                           fetchOptions,
@@ -123,7 +123,7 @@ let tests =
                           NullLogger<SnapshotFetch>.Instance
                       )
 
-                  let! cause = failing (fetch.RunAsync(DirectPeer(serving, 2L), SnapshotOpenRequest 0L, CancellationToken.None))
+                  let! cause = exceptionOf (fetch.RunAsync(DirectPeer(sourceNode, 2L), SnapshotOpenRequest 0L, CancellationToken.None))
                   Expect.isTrue (cause :? PeerCallException) $"{cause}"
                   Expect.equal cause.Message "Group 77 is not on this node." "its words"
               }
@@ -132,35 +132,35 @@ let tests =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(9)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(9)
+                  let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
 
                   let reason (work: Task) =
                       task {
-                          match! failing work with
+                          match! exceptionOf work with
                           | :? SnapshotUnavailableException as e -> return e.Reason
                           | e -> return failtest $"{e}"
                       }
 
                   let! behind = reason (node.Fetch(peer, 1000L, CancellationToken.None))
                   Expect.equal behind SnapshotRefusal.Behind "behind"
-                  do! serving.Forget()
+                  do! sourceNode.ExpireSnapshots()
 
                   let opening (number: int64) =
                       let request = ReadOnlyMemory(SnapshotOpenRequest(0L).Encode())
-                      serving.Source.HandleAsync(5L, number, PeerMethod.SnapshotOpen, request, CancellationToken.None).AsTask()
+                      sourceNode.Source.HandleAsync(5L, number, PeerMethod.SnapshotOpen, request, CancellationToken.None).AsTask()
 
                   let! _ = Task.WhenAll [| for number in 1L .. 3L -> opening number |]
                   let! busy = reason (node.Fetch peer)
                   Expect.equal busy SnapshotRefusal.Busy "busy"
-                  do! serving.Forget()
+                  do! sourceNode.ExpireSnapshots()
 
-                  peer.Fate <-
+                  peer.Delivery <-
                       fun method ->
-                          (if method = PeerMethod.SnapshotRead then serving.Forget().GetAwaiter().GetResult())
+                          (if method = PeerMethod.SnapshotRead then sourceNode.ExpireSnapshots().GetAwaiter().GetResult())
                           Answered
 
-                  let! gone = reason (node.Fetch peer)
-                  Expect.equal gone SnapshotRefusal.Gone "gone"
+                  let! goneReason = reason (node.Fetch peer)
+                  Expect.equal goneReason SnapshotRefusal.Gone "gone"
               } ]

@@ -12,11 +12,16 @@ open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures
 
-let private expectWhole (serving: ServingNode) (fetched: FetchedSnapshot) =
-    let wanted = serving.ContentAt fetched.Applied.Index
-    Expect.equal fetched.Applied wanted.Applied "the state that it says"
-    Expect.equal (contentOf fetched.Paths.State) wanted "the state that it holds"
-    Expect.equal (Regatta.Storage.Stores.TableStore.ReadFlushed fetched.Paths.State) wanted.Applied "all of its files are of that state"
+let private expectComplete (sourceNode: SourceNode) (fetched: FetchedSnapshot) =
+    let expected = sourceNode.ContentAt fetched.Applied.Index
+    Expect.equal fetched.Applied expected.Applied "the state that it says"
+    Expect.equal (contentOf fetched.Paths.CompleteFiles) expected "the state that it holds"
+
+    Expect.equal
+        (Regatta.Storage.Stores.TableStore.ReadFlushed fetched.Paths.CompleteFiles)
+        expected.Applied
+        "all of its files are of that state"
+
     Expect.equal fetched.LeaderTerm 5L "the leader's term"
 
 let private size (directory: string) = Directory.GetFiles directory |> Array.sumBy (fun path -> FileInfo(path).Length)
@@ -26,12 +31,12 @@ let private files (directory: string) =
     Directory.GetFiles directory |> Seq.map (fun path -> Path.GetFileName path, FileInfo(path).Length) |> Set.ofSeq
 
 /// Replies are a little longer than their data.
-let private withHeads (bytes: int64) = bytes + (bytes / int64 chunkBytes + 100L) * 10L
+let private withHeaders (bytes: int64) = bytes + (bytes / int64 chunkBytes + 100L) * 10L
 
-let private inFlightBytes = withHeads (int64 (inFlight * chunkBytes))
+let private inFlightBytes = withHeaders (int64 (inFlight * chunkBytes))
 
 /// Fetches, and fetches again after each error, until it is done; every second time in a process of its own.
-let private untilDone (path: string) (peer: DirectPeer) (between: int -> System.Threading.Tasks.Task<unit>) =
+let private fetchUntilDone (path: string) (peer: DirectPeer) (between: int -> System.Threading.Tasks.Task<unit>) =
     task {
         let mutable result = None
         let mutable cuts = 0
@@ -67,21 +72,21 @@ let private broken =
                   for round in 1 .. Scale.pick 5 300 do
                       use directory = new TemporaryDirectory()
                       let random = Random(Seed.current + round)
-                      use serving = new ServingNode(Seed.current + round)
-                      let peer = DirectPeer(serving, 2L)
+                      use sourceNode = new SourceNode(Seed.current + round)
+                      let peer = DirectPeer(sourceNode, 2L)
                       let often = random.Next(4, 40)
 
-                      peer.Fate <-
+                      peer.Delivery <-
                           fun _ ->
                               match random.Next often with
                               | 0 -> CutBefore
                               | 1 -> CutAfter
                               | _ -> Answered
 
-                      let! fetched, cuts = untilDone directory.Path peer nothing
-                      expectWhole serving fetched
-                      let limit = withHeads (size fetched.Paths.State) + int64 cuts * inFlightBytes
-                      Expect.isLessThan peer.Sent limit $"bytes with {cuts} cuts, seed {Seed.current}, round {round}"
+                      let! fetched, cuts = fetchUntilDone directory.Path peer nothing
+                      expectComplete sourceNode fetched
+                      let limit = withHeaders (size fetched.Paths.CompleteFiles) + int64 cuts * inFlightBytes
+                      Expect.isLessThan peer.SentBytes limit $"bytes with {cuts} cuts, seed {Seed.current}, round {round}"
               }
 
           taskCase "arrives completely while snapshots expire, the table changes and bytes flip"
@@ -90,10 +95,10 @@ let private broken =
                   for round in 1 .. Scale.pick 5 300 do
                       use directory = new TemporaryDirectory()
                       let random = Random(Seed.current - round)
-                      use serving = new ServingNode(Seed.current - round)
-                      let peer = DirectPeer(serving, 2L)
+                      use sourceNode = new SourceNode(Seed.current - round)
+                      let peer = DirectPeer(sourceNode, 2L)
 
-                      peer.Fate <-
+                      peer.Delivery <-
                           fun _ ->
                               match random.Next 40 with
                               | 0 -> CutBefore
@@ -105,12 +110,12 @@ let private broken =
                       let between _ =
                           task {
                               if random.Next 3 = 0 then
-                                  serving.Write(random.Next 4)
-                                  do! serving.Forget()
+                                  sourceNode.Write(random.Next 4)
+                                  do! sourceNode.ExpireSnapshots()
                           }
 
-                      let! fetched, _ = untilDone directory.Path peer between
-                      expectWhole serving fetched
+                      let! fetched, _ = fetchUntilDone directory.Path peer between
+                      expectComplete sourceNode fetched
               } ]
 
 let private resumed =
@@ -120,85 +125,93 @@ let private resumed =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(1)
-                  let peer = DirectPeer(serving, 2L)
-                  peer.Fate <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 30 then CutBefore else Answered
+                  use sourceNode = new SourceNode(1)
+                  let peer = DirectPeer(sourceNode, 2L)
+                  peer.Delivery <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 30 then CutBefore else Answered
 
                   do!
                       task {
                           use node = new FetchingNode(directory.Path, TimeProvider.System)
-                          let! cause = failing (node.Fetch peer)
+                          let! cause = exceptionOf (node.Fetch peer)
                           Expect.isTrue (cause :? PeerUnavailableException) $"{cause}"
                       }
 
-                  let before = peer.Sent
-                  peer.Fate <- fun _ -> Answered
+                  let before = peer.SentBytes
+                  peer.Delivery <- fun _ -> Answered
                   peer.Reconnect()
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! fetched = node.Fetch peer
-                  expectWhole serving fetched
+                  expectComplete sourceNode fetched
                   Expect.equal (peer.Calls PeerMethod.SnapshotOpen) 1 "opened once"
-                  Expect.isLessThan peer.Sent (withHeads (size fetched.Paths.State) + inFlightBytes) $"after {before} bytes before the cut"
+
+                  Expect.isLessThan
+                      peer.SentBytes
+                      (withHeaders (size fetched.Paths.CompleteFiles) + inFlightBytes)
+                      $"after {before} bytes before the cut"
               }
 
           taskCase "after the snapshot was deleted reuses files that the next one has, too"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(2)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(2)
+                  let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! first = node.Fetch peer
-                  let whole, had = peer.Sent, files first.Paths.State
-                  serving.Write 1
+                  let fullBytes, firstFiles = peer.SentBytes, files first.Paths.CompleteFiles
+                  sourceNode.Write 1
                   let! second = node.Fetch(peer, first.Applied.Index + 1L, CancellationToken.None)
-                  expectWhole serving second
+                  expectComplete sourceNode second
                   Expect.isGreaterThan second.Applied.Index first.Applied.Index "newer"
                   // How many are shared is up to the store, which may have merged some in between.
-                  let fresh = files second.Paths.State - had |> Seq.sumBy snd
-                  Expect.isLessThan (peer.Sent - whole) (withHeads fresh) $"only {fresh} bytes of {size second.Paths.State} are new"
+                  let fresh = files second.Paths.CompleteFiles - firstFiles |> Seq.sumBy snd
+
+                  Expect.isLessThan
+                      (peer.SentBytes - fullBytes)
+                      (withHeaders fresh)
+                      $"only {fresh} bytes of {size second.Paths.CompleteFiles} are new"
               }
 
           taskCase "from another node does not mix files of the two, though they have the same names"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use one = new ServingNode(30)
-                  use other = new ServingNode(30)
-                  let peer = DirectPeer(one, 2L)
-                  peer.Fate <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 40 then CutBefore else Answered
+                  use firstSource = new SourceNode(30)
+                  use other = new SourceNode(30)
+                  let peer = DirectPeer(firstSource, 2L)
+                  peer.Delivery <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 40 then CutBefore else Answered
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
-                  let! _ = failing (node.Fetch peer)
+                  let! _ = exceptionOf (node.Fetch peer)
                   let! fetched = node.Fetch(DirectPeer(other, 2L))
-                  expectWhole other fetched
+                  expectComplete other fetched
               }
 
           taskCase "when it is complete is not fetched again"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(3)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(3)
+                  let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! _ = node.Fetch peer
-                  let sent = peer.Sent
+                  let sent = peer.SentBytes
                   let! again = node.Fetch peer
-                  expectWhole serving again
-                  Expect.equal peer.Sent sent "nothing was sent"
+                  expectComplete sourceNode again
+                  Expect.equal peer.SentBytes sent "nothing was sent"
               }
 
           taskCase "with a damaged manifest starts again"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(4)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(4)
+                  let peer = DirectPeer(sourceNode, 2L)
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! first = node.Fetch peer
                   flipByte (directory.Sub $"snapshots/{group}/manifest")
-                  flipByte (Path.Combine(first.Paths.State, "CURRENT"))
+                  flipByte (Path.Combine(first.Paths.CompleteFiles, "CURRENT"))
                   let! again = node.Fetch peer
-                  expectWhole serving again
+                  expectComplete sourceNode again
               } ]
 
 let private damaged =
@@ -208,11 +221,11 @@ let private damaged =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(5)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(5)
+                  let peer = DirectPeer(sourceNode, 2L)
                   let mutable flips = 0
 
-                  peer.Fate <-
+                  peer.Delivery <-
                       fun method ->
                           if method = PeerMethod.SnapshotRead && peer.Calls method % 10 = 0 then
                               flips <- flips + 1
@@ -222,12 +235,12 @@ let private damaged =
 
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
                   let! fetched = node.Fetch peer
-                  expectWhole serving fetched
+                  expectComplete sourceNode fetched
                   Expect.isGreaterThan flips 5 "it happened"
 
                   Expect.isLessThan
-                      peer.Sent
-                      (withHeads (size fetched.Paths.State) + int64 flips * withHeads (int64 chunkBytes))
+                      peer.SentBytes
+                      (withHeaders (size fetched.Paths.CompleteFiles) + int64 flips * withHeaders (int64 chunkBytes))
                       "only those chunks"
               }
 
@@ -235,71 +248,77 @@ let private damaged =
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(6)
-                  let peer = DirectPeer(serving, 2L)
-                  peer.Fate <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 20 then Flipped 50 else Answered
+                  use sourceNode = new SourceNode(6)
+                  let peer = DirectPeer(sourceNode, 2L)
+                  peer.Delivery <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > 20 then Flipped 50 else Answered
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
-                  let! cause = failing (node.Fetch peer)
+                  let! cause = exceptionOf (node.Fetch peer)
                   Expect.isTrue (cause :? InvalidDataException) $"{cause}"
-                  let before = peer.Sent
-                  peer.Fate <- fun _ -> Answered
+                  let before = peer.SentBytes
+                  peer.Delivery <- fun _ -> Answered
                   let! fetched = node.Fetch peer
-                  expectWhole serving fetched
-                  Expect.isLessThan (peer.Sent - before) (withHeads (size fetched.Paths.State) - int64 (10 * chunkBytes)) "it went on"
+                  expectComplete sourceNode fetched
+
+                  Expect.isLessThan
+                      (peer.SentBytes - before)
+                      (withHeaders (size fetched.Paths.CompleteFiles) - int64 (10 * chunkBytes))
+                      "it went on"
               }
 
           taskCase "on this node's disk before it was complete is fetched again"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(7)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(7)
+                  let peer = DirectPeer(sourceNode, 2L)
                   let small file = FileInfo(file).Length < int64 (2 * chunkBytes)
                   let parts () = Directory.GetFiles(directory.Sub $"snapshots/{group}/parts")
                   let mutable limit = 10
 
-                  peer.Fate <- fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > limit then CutBefore else Answered
+                  peer.Delivery <-
+                      fun method -> if method = PeerMethod.SnapshotRead && peer.Calls method > limit then CutBefore else Answered
+
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
-                  let! _ = failing (node.Fetch peer)
+                  let! _ = exceptionOf (node.Fetch peer)
 
                   while Array.forall small (parts ()) do
                       limit <- limit + 3
                       peer.Reconnect()
-                      let! _ = failing (node.Fetch peer)
+                      let! _ = exceptionOf (node.Fetch peer)
                       ()
 
                   let parts = parts ()
                   Expect.hasLength parts 1 "one file was under way"
                   // What a power loss may leave of a file that was not synced.
                   File.WriteAllBytes(parts[0], Array.zeroCreate (int (FileInfo(parts[0]).Length)))
-                  peer.Fate <- fun _ -> Answered
+                  peer.Delivery <- fun _ -> Answered
                   peer.Reconnect()
                   let! fetched = node.Fetch peer
-                  expectWhole serving fetched
+                  expectComplete sourceNode fetched
               }
 
           taskCase "at the source ends the fetch after a few tries"
           <| fun () ->
               task {
                   use directory = new TemporaryDirectory()
-                  use serving = new ServingNode(8)
-                  let peer = DirectPeer(serving, 2L)
+                  use sourceNode = new SourceNode(8)
+                  let peer = DirectPeer(sourceNode, 2L)
 
-                  peer.Fate <-
+                  peer.Delivery <-
                       fun method ->
                           if method = PeerMethod.SnapshotRead && peer.Calls method = 1 then
-                              for path in Directory.GetFiles(serving.Scratch, "MANIFEST*", SearchOption.AllDirectories) do
+                              for path in Directory.GetFiles(sourceNode.Scratch, "MANIFEST*", SearchOption.AllDirectories) do
                                   flipByte path
 
                           Answered
 
                   use node = new FetchingNode(directory.Path, TimeProvider.System)
-                  let! cause = failing (node.Fetch peer)
+                  let! cause = exceptionOf (node.Fetch peer)
                   Expect.isTrue (cause :? InvalidDataException && cause.Message.Contains "MANIFEST") $"{cause}"
-                  do! serving.Forget()
-                  serving.Write 1
+                  do! sourceNode.ExpireSnapshots()
+                  sourceNode.Write 1
                   let! fetched = node.Fetch peer
-                  expectWhole serving fetched
+                  expectComplete sourceNode fetched
               } ]
 
 let tests = testList "a fetched snapshot" [ broken; resumed; damaged ]

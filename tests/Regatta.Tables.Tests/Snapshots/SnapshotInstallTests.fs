@@ -17,10 +17,10 @@ open Regatta.Tables.Tests.SnapshotFixtures
 open Regatta.Tables.Tests.SnapshotInstallFixtures
 
 /// Copies of a node's disk at moments of an installation, with whether the new state was recorded by then.
-let private moments (directory: TemporaryDirectory) (serving: ServingNode) former (replaced: ReplacedHistory | null) =
+let private crashImages (directory: TemporaryDirectory) (sourceNode: SourceNode) priorLog (replaced: ReplacedHistory | null) =
     task {
         let node = directory.Sub "node"
-        let! fetched = prepare node serving former
+        let! fetched = prepare node sourceNode priorLog
         let points = List<string * bool>()
 
         let point isNew =
@@ -49,38 +49,38 @@ let private crashes =
         [ taskCase "switches state and log in one write, wherever a crash comes"
           <| fun () ->
               task {
-                  use serving = new ServingNode(1)
+                  use sourceNode = new SourceNode(1)
 
-                  for name, former, bounds in formers do
+                  for name, priorLog, bounds in priorLogs do
                       use directory = new TemporaryDirectory()
-                      let! points = moments directory serving former null
+                      let! points = crashImages directory sourceNode priorLog null
 
                       for path, isNew in points do
                           let what = $"{name}, {Path.GetFileName path}"
                           let! found = start path
 
                           if isNew then
-                              expectInstalled what serving former bounds found
+                              expectInstalled what sourceNode priorLog bounds found
                           else
-                              let index = if former.Terms.IsEmpty then 0L else 10L
+                              let index = if priorLog.Terms.IsEmpty then 0L else 10L
                               Expect.equal (found.Content.Applied.Index, found.First) (index, 1L) $"{what}: nothing has changed"
 
-                          Expect.equal (statesIn path) 1 $"{what}: one state is left"
+                          Expect.equal (countStates path) 1 $"{what}: one state is left"
               }
 
           taskCase "after another history keeps the former state in quarantine, wherever a crash comes"
           <| fun () ->
               task {
-                  use serving = new ServingNode(2)
-                  let former = { Terms = repeated 80 3L; Term = 3L }
+                  use sourceNode = new SourceNode(2)
+                  let priorLog = { Terms = repeated 80 3L; Term = 3L }
                   let replaced = ReplacedHistory("table", 3L, 9L, 2L, DateTimeOffset.UnixEpoch)
                   use directory = new TemporaryDirectory()
-                  let! points = moments directory serving former replaced
+                  let! points = crashImages directory sourceNode priorLog replaced
 
                   for path, isNew in points do
                       let! found = start path
                       use node = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable history)
-                      let kept = ReplacedHistory.All node |> Seq.map _.History |> List.ofSeq
+                      let kept = ReplacedHistory.ListAll node |> Seq.map _.History |> List.ofSeq
 
                       if isNew then
                           Expect.equal (found.First, found.Last) (61L, 60L) "nothing of the former log"
@@ -88,20 +88,23 @@ let private crashes =
                       else
                           Expect.equal (found.First, found.Last) (1L, 80L) "as it was"
                           Expect.isEmpty kept "not replaced"
-                          Expect.isFalse (ReplacedHistory.IsIn(node.States(group).PathOf TableStates.First)) "nor marked"
 
-                      Expect.equal (statesIn path) 1 "one state is in place"
+                          Expect.isFalse
+                              (ReplacedHistory.ExistsIn(node.GetTableCopies(group).PathOf TableCopyStore.InitialCopyId))
+                              "nor marked"
+
+                      Expect.equal (countStates path) 1 "one state is in place"
               }
 
           taskCase "never offers a state of another history as a staged snapshot"
           <| fun () ->
               task {
-                  use serving = new ServingNode(6)
+                  use sourceNode = new SourceNode(6)
                   use directory = new TemporaryDirectory()
-                  let! fetched = prepare directory.Path serving { Terms = repeated 80 3L; Term = 3L }
+                  let! fetched = prepare directory.Path sourceNode { Terms = repeated 80 3L; Term = 3L }
                   // The table's state came from a leader site, and has more revisions than the one that replaces it.
-                  let states = TableStates(directory.Sub "tables/10001")
-                  Directory.Move(states.PathOf TableStates.First, states.PathOf UInt128.MaxValue)
+                  let states = TableCopyStore(directory.Sub "tables/10001")
+                  Directory.Move(states.PathOf TableCopyStore.InitialCopyId, states.PathOf UInt128.MaxValue)
 
                   do!
                       task {
@@ -114,10 +117,16 @@ let private crashes =
                           do!
                               withLog node null (fun log ->
                                   task {
-                                      let hard = (log.ReadHardState group).Value
+                                      let hardState = (log.ReadHardState group).Value
 
                                       let named =
-                                          HardState(hard.Term, hard.Vote, hard.SnapshotIndex, hard.SnapshotTerm, State = UInt128.MaxValue)
+                                          HardState(
+                                              hardState.Term,
+                                              hardState.Vote,
+                                              hardState.SnapshotIndex,
+                                              hardState.SnapshotTerm,
+                                              TableCopyId = UInt128.MaxValue
+                                          )
 
                                       do! enqueue log [ LogOp.Put(group, named) ]
                                   })
@@ -130,23 +139,23 @@ let private crashes =
                               let view = state.Store.OpenView()
                               Expect.isTrue (SnapshotInstall.Run(state, log, fetched, replaced)) "installed"
                               Expect.isLessThan state.Store.Revision view.Revision "it is shorter"
-                              Expect.isTrue view.Ending.IsCancellationRequested "readers of the wrong state are ended"
+                              Expect.isTrue view.Closing.IsCancellationRequested "readers of the wrong state are ended"
                               Expect.isNull state.NewestStaged "not while it is read"
                               view.Dispose()
-                              state.Sweep()
+                              state.RemoveObsolete()
                               Expect.isNull state.NewestStaged "nor later"
-                              Expect.equal (statesIn directory.Path) 1 "it is in quarantine"
+                              Expect.equal (countStates directory.Path) 1 "it is in quarantine"
                           })
               }
 
           taskCase "does not disturb readers of the former state"
           <| fun () ->
               task {
-                  use serving = new ServingNode(3)
+                  use sourceNode = new SourceNode(3)
                   use directory = new TemporaryDirectory()
-                  let _, former, _ = formers.Head
-                  let! fetched = prepare directory.Path serving former
-                  copyDirectory fetched.Paths.State (directory.Sub "obsolete")
+                  let _, priorLog, _ = priorLogs.Head
+                  let! fetched = prepare directory.Path sourceNode priorLog
+                  copyDirectory fetched.Paths.CompleteFiles (directory.Sub "obsolete")
 
                   do!
                       withState directory.Path null (fun state log ->
@@ -154,33 +163,36 @@ let private crashes =
                               let view = state.Store.OpenView()
                               let before = view.Revision
                               Expect.isTrue (SnapshotInstall.Run(state, log, fetched, null)) "installed"
-                              Expect.equal state.Store.Revision (serving.ContentAt 60L).Applied.Revision "new reads see the new state"
+                              Expect.equal state.Store.Revision (sourceNode.ContentAt 60L).Applied.Revision "new reads see the new state"
                               Expect.equal view.Revision before "the view does not"
-                              state.Stage(UInt128.MaxValue, directory.Sub "obsolete")
-                              Expect.equal (statesIn directory.Path) 3 "a snapshot that is not newer than the table"
-                              state.Sweep()
-                              Expect.equal (statesIn directory.Path) 2 "somebody reads the former state, and nobody needs the snapshot"
+                              state.StageSnapshot(UInt128.MaxValue, directory.Sub "obsolete")
+                              Expect.equal (countStates directory.Path) 3 "a snapshot that is not newer than the table"
+                              state.RemoveObsolete()
+                              Expect.equal (countStates directory.Path) 2 "somebody reads the former state, and nobody needs the snapshot"
                               view.Dispose()
-                              state.Sweep()
-                              Expect.equal (statesIn directory.Path) 1 "nobody does"
+                              state.RemoveObsolete()
+                              Expect.equal (countStates directory.Path) 1 "nobody does"
                           })
               }
 
           taskCase "to an empty disk records the vote with it"
           <| fun () ->
               task {
-                  use serving = new ServingNode(4)
+                  use sourceNode = new SourceNode(4)
                   use directory = new TemporaryDirectory()
-                  let! fetched = prepare directory.Path serving { Terms = []; Term = 0L }
+                  let! fetched = prepare directory.Path sourceNode { Terms = []; Term = 0L }
 
                   do!
                       task {
                           use node = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
-                          do! withLog node null (fun log -> task { do! SnapshotInstall.RunAsync(node.States group, log, fetched, voteFor) })
+
+                          do!
+                              withLog node null (fun log ->
+                                  task { do! SnapshotInstall.RunAsync(node.GetTableCopies group, log, fetched, voteFor) })
                       }
 
                   let! found = start directory.Path
-                  Expect.equal found.Content (serving.ContentAt 60L) "the state"
+                  Expect.equal found.Content (sourceNode.ContentAt 60L) "the state"
                   Expect.equal (found.First, found.Last, found.Term) (61L, 60L, 5L) "the log"
                   Expect.isFalse found.MayVoteForOther "it has voted in the leader's term"
               } ]
@@ -191,9 +203,9 @@ let private refusals =
         [ taskCase "if the table has reached the index itself"
           <| fun () ->
               task {
-                  use serving = new ServingNode(5)
+                  use sourceNode = new SourceNode(5)
                   use directory = new TemporaryDirectory()
-                  let! fetched = prepare directory.Path serving { Terms = repeated 80 3L; Term = 3L }
+                  let! fetched = prepare directory.Path sourceNode { Terms = repeated 80 3L; Term = 3L }
 
                   do!
                       task {
@@ -207,32 +219,32 @@ let private refusals =
                   Expect.isFalse installed "not needed"
                   let! found = start directory.Path
                   Expect.equal (found.Content.Applied.Index, found.First, found.Last) (60L, 1L, 80L) "as it was"
-                  Expect.notEqual found.Content (serving.ContentAt 60L) "its own state"
+                  Expect.notEqual found.Content (sourceNode.ContentAt 60L) "its own state"
                   Expect.isEmpty (Directory.GetFileSystemEntries(directory.Sub "snapshots")) "nothing is left over"
               }
 
           taskCase "if the log starts after it, or it differs from its description"
           <| fun () ->
               task {
-                  use serving = new ServingNode(6)
+                  use sourceNode = new SourceNode(6)
 
-                  let refused (change: FetchedSnapshot -> FetchedSnapshot) (hard: HardState option) =
+                  let refused (change: FetchedSnapshot -> FetchedSnapshot) (hardState: HardState option) =
                       task {
                           use directory = new TemporaryDirectory()
-                          let! fetched = prepare directory.Path serving { Terms = repeated 20 3L; Term = 3L }
+                          let! fetched = prepare directory.Path sourceNode { Terms = repeated 20 3L; Term = 3L }
 
-                          match hard with
-                          | Some hard ->
+                          match hardState with
+                          | Some hardState ->
                               use node = NodeDirectory.Open(directory.Path, NodeRole.Leader, 1L, Nullable history)
-                              do! withLog node null (fun log -> task { do! enqueue log [ LogOp.Put(group, hard) ] })
+                              do! withLog node null (fun log -> task { do! enqueue log [ LogOp.Put(group, hardState) ] })
                           | None -> ()
 
-                          let! cause = failing (install directory.Path (change fetched) null null)
+                          let! cause = exceptionOf (install directory.Path (change fetched) null null)
                           Expect.equal (contentOf (directory.Sub "tables/10001/0")).Applied.Index 10L "the table is as it was"
                           return cause
                       }
 
-                  let wrong (fetched: FetchedSnapshot) = FetchedSnapshot(group, fetched.Paths, appliedAt 61L 3L, 5L, fetched.Files)
+                  let wrong (fetched: FetchedSnapshot) = FetchedSnapshot(group, fetched.Paths, appliedAt 61L 3L, 5L, fetched.ContentHash)
                   let! cause = refused wrong None
                   Expect.isTrue (cause :? InvalidDataException) $"{cause}"
                   let! cause = refused id (Some(HardState(5L, 0L, 61L, 3L)))
@@ -243,16 +255,16 @@ let private after =
     taskCase "the group starts with an installed snapshot and continues"
     <| fun () ->
         task {
-            use serving = new ServingNode(9)
+            use sourceNode = new SourceNode(9)
             use directory = new TemporaryDirectory()
-            let! fetched = prepare directory.Path serving { Terms = []; Term = 0L }
+            let! fetched = prepare directory.Path sourceNode { Terms = []; Term = 0L }
             let! _ = install directory.Path fetched null null
             use node = new NodeGroups.Node(directory.Path)
             let! running = node.Start group
-            Expect.equal running.Reader.Revision (serving.ContentAt 60L).Applied.Revision "as the source"
+            Expect.equal running.Reader.Revision (sourceNode.ContentAt 60L).Applied.Revision "as the source"
             Expect.isGreaterThan running.Term 5L "a term behind the leader's"
             let! revision = GroupCalls.put running "after" "it"
-            Expect.equal revision ((serving.ContentAt 60L).Applied.Revision + 1L) "the next revision"
+            Expect.equal revision ((sourceNode.ContentAt 60L).Applied.Revision + 1L) "the next revision"
         }
 
 let tests = testList "a fetched state" [ crashes; refusals; after ]

@@ -49,9 +49,9 @@ let private readyHex =
           "02000000000000000100000000000000" ]
 
 let private data =
-    let message = SnapshotReadReply.New 3
-    (ReadOnlySpan [| 1uy; 2uy; 3uy |]).CopyTo((SnapshotReadReply.Bytes message).Span)
-    SnapshotReadReply.Seal message
+    let message = SnapshotReadReply.Allocate 3
+    (ReadOnlySpan [| 1uy; 2uy; 3uy |]).CopyTo((SnapshotReadReply.GetPayload message).Span)
+    SnapshotReadReply.WriteChecksum message
     message
 
 /// Every message, with what takes it apart.

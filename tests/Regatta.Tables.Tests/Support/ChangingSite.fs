@@ -30,36 +30,36 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
     let ports = Dictionary<int64, Ports>()
     let nodes = ConcurrentDictionary<int64, HostedNode>()
     let groups = ConcurrentDictionary<int64, unit>()
-    let progress = ConcurrentDictionary<int64, StartProgress>()
+    let progress = ConcurrentDictionary<int64, StartupStatus>()
 
     let address id =
         if not (ports.ContainsKey id) then ports[id] <- Ports.Take()
         $"127.0.0.1:{ports[id].Raft}"
 
-    let mutable asked = 0L
+    let mutable checkCount = 0L
     let mutable isReady = true
 
     /// As the catalogue tells it to a node.
     let lastGroup (host: GroupHost) =
-        Interlocked.Increment &asked |> ignore
+        Interlocked.Increment &checkCount |> ignore
 
-        let isHere (group: int64) =
+        let isOpen (group: int64) =
             let isFound, _ = host.TryGet group
             isFound
 
-        if isReady && Seq.forall isHere groups.Keys then Nullable(Seq.max groups.Keys) else Nullable()
+        if isReady && Seq.forall isOpen groups.Keys then Nullable(Seq.max groups.Keys) else Nullable()
 
     /// False: as if a table could not be opened on the node that leads the catalogue, so that its group keeps its members.
     member _.IsReady
         with set value = isReady <- value
 
     /// Completes when leaders have looked twice more whether the catalogue's group can change its members.
-    member _.Looks() =
-        let before = Volatile.Read &asked
-        untilSo (fun () -> Volatile.Read &asked >= before + 2L)
+    member _.WaitForMembershipChecks() =
+        let before = Volatile.Read &checkCount
+        pollUntil (fun () -> Volatile.Read &checkCount >= before + 2L)
 
     /// Completes when that node says at its start that it waits for this.
-    member _.WaitsFor(id: int64, what: string) = untilSo (fun () -> progress[id].WaitsFor.Contains what)
+    member _.WaitForProgress(id: int64, what: string) = pollUntil (fun () -> progress[id].Status.Contains what)
 
     member _.Ids = List.sort (List.ofSeq nodes.Keys)
     member _.Address(id: int64) = address id
@@ -81,32 +81,32 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
         (group :?> Regatta.Raft.Loop.LoopGroup).RunAsync(fun _ -> Thread.Sleep time)
 
     /// With these nodes in its configuration.
-    member site.StartNode(id: int64, known: int64 list, joins: bool) =
+    member site.StartNode(id: int64, configuredIds: int64 list, joins: bool) =
         task {
             let directory = NodeDirectory.OpenInSite(site.PathOf id, NodeRole.Leader, id)
-            if known = [ id ] && directory.Identity.State = NodeState.New then directory.Found(Guid.NewGuid())
-            let members = ImmutableDictionary.CreateRange [ for id in known -> KeyValuePair(id, address id) ]
+            if configuredIds = [ id ] && directory.Identity.State = NodeState.New then directory.Bootstrap(Guid.NewGuid())
+            let members = ImmutableDictionary.CreateRange [ for id in configuredIds -> KeyValuePair(id, address id) ]
             let found = if joins then null else Func<_, _>(fun (_: CancellationToken) -> Task.FromResult(Guid.NewGuid()))
-            let others = SiteOptions(Name = "north", Members = members, ListenAddress = address id, NewHistory = found)
+            let others = SiteOptions(Name = "north", Members = members, ListenAddress = address id, GetHistoryId = found)
 
-            progress[id] <- StartProgress()
+            progress[id] <- StartupStatus()
 
             let options =
                 GroupHostOptions(
                     Progress = progress[id],
                     Log = smallLog,
-                    Groups = quickOn ConsensusEngine.Raft (defaultArg leaderTimeout (TimeSpan.FromSeconds 20.)),
+                    Groups = fastOptionsOn ConsensusEngine.Raft (defaultArg leaderTimeout (TimeSpan.FromSeconds 20.)),
                     Site = others,
                     MaintenanceInterval = TimeSpan.FromMilliseconds 50.
                 )
 
-            let! host = soonResult (GroupHost.OpenAsync(directory, options, NullLoggerFactory.Instance, TimeProvider.System))
-            host.Membership.LastGroup <- Func<_>(fun () -> lastGroup host)
+            let! host = awaitResult (GroupHost.OpenAsync(directory, options, NullLoggerFactory.Instance, TimeProvider.System))
+            host.Membership.GetLastGroupId <- Func<_>(fun () -> lastGroup host)
             nodes[id] <- new HostedNode(directory, host)
         }
 
     member _.StartGroup(id: int64, group: int64) =
-        soonResult (nodes[id].Host.StartAsync(GroupSpec(group, $"table{group}", GroupRuns.incarnation), CancellationToken.None).AsTask())
+        awaitResult (nodes[id].Host.StartAsync(GroupSpec(group, $"table{group}", GroupRuns.incarnation), CancellationToken.None).AsTask())
 
     /// Opens all groups on a node, the catalogue's first.
     member site.Open(id: int64) =
@@ -118,7 +118,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
                     [| for group in groups.Keys do
                            if group <> 1L then site.StartGroup(id, group) |]
 
-            if nodes[id].Directory.Identity.State = NodeState.Recovering then nodes[id].Directory.Admit()
+            if nodes[id].Directory.Identity.State = NodeState.Recovering then nodes[id].Directory.CompleteRecovery()
         }
 
     /// A table is created, and all nodes that run open it.
@@ -135,7 +135,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
     member _.Groups = List.sort (List.ofSeq groups.Keys)
 
     /// Opens new tables on all nodes that have the catalogue, until it is told to end. Returns what is still being opened.
-    member site.Follow(ending: CancellationToken) =
+    member site.OpenNewTables(stopToken: CancellationToken) =
         task {
             let opening = ConcurrentDictionary<int64 * int64, unit>()
             let tasks = List<Task>()
@@ -152,7 +152,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
                     opening.TryRemove((id, group)) |> ignore
                 }
 
-            while not ending.IsCancellationRequested do
+            while not stopToken.IsCancellationRequested do
                 for KeyValue(id, node) in nodes do
                     if fst (node.Host.TryGet 1L) then
                         for group in groups.Keys do
@@ -163,7 +163,7 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
             return tasks
         }
 
-    member site.Begin() =
+    member site.Start() =
         task {
             do! Task.WhenAll [| for id in first -> site.StartNode(id, first, false) :> Task |]
             do! site.Create 1L
@@ -175,57 +175,57 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
         | _ -> true
 
     /// Completes when that node sees the site like this.
-    member site.Sees(id: int64, isSo: MemberNode list -> bool) =
+    member site.WaitForMembership(id: int64, condition: MemberNode list -> bool) =
         task {
             try
-                do! untilSo (fun () -> isSo (List.ofSeq nodes[id].Host.Membership.Nodes))
+                do! pollUntil (fun () -> condition (List.ofSeq nodes[id].Host.Membership.Nodes))
             with :? TimeoutException ->
-                let say (node: HostedNode) =
+                let describe (node: HostedNode) =
                     let groups =
                         [ for group in Seq.sort groups.Keys ->
                               let table = nonNull (node.Host.Groups.Find group)
-                              $"group {group} led by {table.LeaderNodeId}: {table.Entries.Members} committed, newest {table.Entries.NewestMembers}" ]
+                              $"group {group} led by {table.LeaderNodeId}: {table.Log.CommittedMembers} committed, newest {table.Log.LatestMembers}" ]
 
-                    String.Join("; ", [ for one in node.Host.Membership.Nodes -> string one ] @ groups)
+                    String.Join("; ", [ for memberNode in node.Host.Membership.Nodes -> string memberNode ] @ groups)
 
-                return failtest (String.Join("\n", [ for one in Seq.sort nodes.Keys -> $"node {one}: {say nodes[one]}" ]))
+                return failtest (String.Join("\n", [ for nodeId in Seq.sort nodes.Keys -> $"node {nodeId}: {describe nodes[nodeId]}" ]))
         }
 
-    member site.IsMember(asked: int64, id: int64) =
-        site.Sees(asked, List.exists (fun node -> node.Id = id && node.State = MemberState.Member))
+    member site.WaitUntilMember(viaNode: int64, id: int64) =
+        site.WaitForMembership(viaNode, List.exists (fun node -> node.Id = id && node.State = MemberState.Member))
 
     /// What the site answers to a change; empty: it is made.
-    member _.Change(asked: int64, id: int64, address: string) =
+    member _.ChangeMember(viaNode: int64, id: int64, address: string) =
         task {
-            let membership = nodes[asked].Host.Membership
+            let membership = nodes[viaNode].Host.Membership
 
-            let! obstacle =
-                soonResult (
+            let! error =
+                awaitResult (
                     if address = "" then
                         membership.RemoveAsync(int id, CancellationToken.None)
                     else
                         membership.AddAsync(int id, address, CancellationToken.None)
                 )
 
-            return string obstacle
+            return string error
         }
 
     /// Adds a node, starts it, and completes when it is a member.
-    member site.Add(asked: int64, id: int64) =
+    member site.Add(viaNode: int64, id: int64) =
         task {
-            let! obstacle = site.Change(asked, id, address id)
-            Expect.equal obstacle "" $"node {id} is added"
+            let! error = site.ChangeMember(viaNode, id, address id)
+            Expect.equal error "" $"node {id} is added"
             do! site.StartNode(id, id :: site.Ids, true)
             do! site.Open id
-            do! site.IsMember(asked, id)
+            do! site.WaitUntilMember(viaNode, id)
         }
 
     /// Completes when no group has the node any more.
-    member site.Remove(asked: int64, id: int64) =
+    member site.Remove(viaNode: int64, id: int64) =
         task {
-            let! obstacle = site.Change(asked, id, "")
-            Expect.equal obstacle "" $"node {id} is removed"
-            do! site.Sees(asked, List.forall (fun node -> node.Id <> id))
+            let! error = site.ChangeMember(viaNode, id, "")
+            Expect.equal error "" $"node {id} is removed"
+            do! site.WaitForMembership(viaNode, List.forall (fun node -> node.Id <> id))
         }
 
     /// As a crash does it: what was not flushed of the tables is gone.
@@ -239,9 +239,9 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
         }
 
     /// Starts a node again, with the configuration of its first start.
-    member site.Restart(id: int64, known: int64 list) =
+    member site.Restart(id: int64, configuredIds: int64 list) =
         task {
-            do! site.StartNode(id, known, not (List.contains id first))
+            do! site.StartNode(id, configuredIds, not (List.contains id first))
             do! site.Open id
         }
 
@@ -249,9 +249,9 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
     member site.ExpectKeys(group: int64, keys: string seq) =
         task {
             for id in site.Ids do
-                do! untilSoAsync (fun () -> barrierOrTimeout (site.Group(id, group)))
-                let lacking = keys |> Seq.filter (fun key -> (get (site.Group(id, group)) key).IsNone) |> List.ofSeq
-                Expect.isEmpty lacking $"node {id} has every acknowledged write to group {group}"
+                do! pollUntilAsync (fun () -> barrierOrTimeout (site.Group(id, group)))
+                let missing = keys |> Seq.filter (fun key -> (get (site.Group(id, group)) key).IsNone) |> List.ofSeq
+                Expect.isEmpty missing $"node {id} has every acknowledged write to group {group}"
         }
 
     interface IAsyncDisposable with
@@ -261,23 +261,23 @@ type ChangingSite(root: string, first: int64 list, ?leaderTimeout: TimeSpan) =
                     for id in site.Ids do
                         do! site.Crash id
 
-                    for taken in ports.Values do
-                        (taken :> IDisposable).Dispose()
+                    for reserved in ports.Values do
+                        (reserved :> IDisposable).Dispose()
                 }
                 :> Task
             )
 
 /// Puts key after key through nodes that run and belong to the site, until it is told to end. Returns those that were acknowledged, and the longest wait.
-let writing (site: ChangingSite) (group: int64) (ending: CancellationToken) =
+let writeUntilStopped (site: ChangingSite) (group: int64) (stopToken: CancellationToken) =
     task {
         let acknowledged = List<string>()
         let mutable number = 0
-        let mutable longest = TimeSpan.Zero
+        let mutable maxLatency = TimeSpan.Zero
 
-        while not ending.IsCancellationRequested do
+        while not stopToken.IsCancellationRequested do
             number <- number + 1
             let key = $"key{number}"
-            let began = TimeProvider.System.GetTimestamp()
+            let startedAt = TimeProvider.System.GetTimestamp()
             let ids = site.Ids |> List.filter (fun id -> not (site.IsRemoved id))
 
             let! outcome =
@@ -293,7 +293,7 @@ let writing (site: ChangingSite) (group: int64) (ending: CancellationToken) =
 
             if outcome.Failure = GroupFailure.None then
                 acknowledged.Add key
-                longest <- max longest (TimeProvider.System.GetElapsedTime began)
+                maxLatency <- max maxLatency (TimeProvider.System.GetElapsedTime startedAt)
 
-        return acknowledged, longest
+        return acknowledged, maxLatency
     }

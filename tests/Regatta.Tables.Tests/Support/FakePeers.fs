@@ -23,7 +23,7 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.GroupRuns
 
 /// No timers run: the test starts elections explicitly, and a group only acts on messages.
-let untimed =
+let noTimerOptions =
     GroupOptions(
         Engine = DotNextEngine.Instance,
         ElectionTimeout = TimeSpan.FromHours 5.,
@@ -31,9 +31,9 @@ let untimed =
         HeartbeatInterval = TimeSpan.FromMinutes 5.,
         VoteTimeout = TimeSpan.FromMinutes 5.,
         AppendTimeout = TimeSpan.FromMinutes 5.,
-        LeaderTimeout = TimeSpan.FromMinutes 5.,
-        BarrierTimeout = TimeSpan.FromMinutes 5.,
-        FlushBytes = 1L
+        LeaderWaitTimeout = TimeSpan.FromMinutes 5.,
+        ReadBarrierTimeout = TimeSpan.FromMinutes 5.,
+        FlushThresholdBytes = 1L
     )
 
 /// The answers of a fake member.
@@ -41,26 +41,27 @@ let untimed =
 type FakePeer = { Vote: VoteRequest -> Task<bool>; Append: AppendRequest -> Task<AppendReply> }
 
 let hangs<'a> : Task<'a> = TaskCompletionSource<'a>().Task
-let gone<'a> (node: int64) : Task<'a> = Task.FromException<'a>(PeerUnavailableException(node, true, "a test plays it dead"))
+let unavailable<'a> (node: int64) : Task<'a> = Task.FromException<'a>(PeerUnavailableException(node, true, "a test plays it dead"))
 
-let last (request: AppendRequest) = request.PreviousIndex + int64 request.Entries.Length
+let lastIndex (request: AppendRequest) = request.PreviousIndex + int64 request.Entries.Length
 
 /// "I have it all", in the words of a member of the leader's term.
-let accepts (request: AppendRequest) = Task.FromResult(AppendReply(request.Term, HeartbeatResult.ReplicatedWithLeaderTerm, last request))
+let acceptAll (request: AppendRequest) =
+    Task.FromResult(AppendReply(request.Term, HeartbeatResult.ReplicatedWithLeaderTerm, lastIndex request))
 
-let willing = { Vote = (fun _ -> Task.FromResult true); Append = accepts }
+let acceptingPeer = { Vote = (fun _ -> Task.FromResult true); Append = acceptAll }
 
 /// Node 1 of so many. A test reads what it told the others, and changes their parts while it runs.
 type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, loggers: ILoggerFactory) =
     let failStop = new FailStop()
     let gate = WriteGate()
     let log = openStore (Path.Combine(directory, "log")) failStop (Some gate)
-    let roles = ConcurrentDictionary<int64, FakePeer>()
+    let fakePeers = ConcurrentDictionary<int64, FakePeer>()
     let disk = Disk()
     let notices = ConcurrentDictionary<int64, TaskCompletionSource<byte array>>()
 
     let compared = ConcurrentQueue<int64>()
-    let needs = Channels.Channel.CreateUnbounded<SnapshotNeed>()
+    let snapshotRequests = Channels.Channel.CreateUnbounded<SnapshotCatchUpRequest>()
     let connection = obj ()
     let mutable leaderApplied = 0L
 
@@ -73,22 +74,22 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
             | PeerMethod.Vote
             | PeerMethod.PreVote ->
                 let vote = RaftMessages.DecodeVote request
-                let! granted = roles[node].Vote vote
+                let! granted = fakePeers[node].Vote vote
                 let yes = if method = PeerMethod.Vote then 1L else int64 PreVoteResult.Accepted
                 let no = if method = PeerMethod.Vote then 0L else int64 PreVoteResult.RejectedByFollower
                 return RaftMessages.EncodeVoteReply(vote.Term - 1L, (if granted then yes else no))
             | PeerMethod.Append ->
-                let! reply = roles[node].Append(RaftMessages.DecodeAppend request)
+                let! reply = fakePeers[node].Append(RaftMessages.DecodeAppend request)
                 return RaftMessages.Encode &reply
             | PeerMethod.Commits ->
                 (noticeOf node).TrySetResult(request.ToArray()) |> ignore
                 return [||]
             | PeerMethod.ReadIndex ->
                 return
-                    PeerMessages.EncodeOutcome(
+                    PeerMessageCodec.EncodeOutcome(
                         GroupFailure.None,
                         null,
-                        ReadOnlySpan(PeerMessages.Numbers(ReadOnlySpan [| leaderApplied; 1L |]))
+                        ReadOnlySpan(PeerMessageCodec.EncodeNumbers(ReadOnlySpan [| leaderApplied; 1L |]))
                     )
             | PeerMethod.Compare ->
                 compared.Enqueue (HistoryPoint.Decode request).Index
@@ -122,60 +123,67 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
             options,
             loggers,
             TimeProvider.System,
-            NeedSnapshot = Action<SnapshotNeed>(needs.Writer.TryWrite >> ignore)
+            RequestSnapshot = Action<SnapshotCatchUpRequest>(snapshotRequests.Writer.TryWrite >> ignore)
         )
 
     let mutable group: TableGroup option = None
 
     do
         for node in 2L .. int64 count do
-            roles[node] <- willing
+            fakePeers[node] <- acceptingPeer
 
     new(directory, count, options) = new GroupWithFakePeers(directory, count, options, NullLoggerFactory.Instance)
-    member _.Plays(node: int64, role: FakePeer) = roles[node] <- role
+    member _.SetPeer(node: int64, role: FakePeer) = fakePeers[node] <- role
     member _.Group = group.Value
     /// Applied indexes that the group has compared with a leader's history.
-    member _.Compared = List.ofSeq compared
+    member _.ComparedIndexes = List.ofSeq compared
 
     member _.LeaderApplied
         with set value = leaderApplied <- value
 
     member _.Gate = gate
     /// The group's requests for a snapshot. Nobody fetches one.
-    member _.Needs = needs.Reader
+    member _.SnapshotRequests = snapshotRequests.Reader
 
     /// What a node was told of commits first.
-    member _.ToldOf(node: int64) = (noticeOf node).Task
+    member _.FirstCommitNotice(node: int64) = (noticeOf node).Task
 
     /// The log before the group starts: entries of one term.
-    member _.Wrote(term: int64, payloads: byte array list) =
+    member _.SeedLog(term: int64, payloads: byte array list) =
         task {
             let entries = EntryLog(log, 7L)
             entries.Open(nothingApplied)
-            let! _ = entries.SetTermAsync(fun hard -> HardState(term, hard.Vote, hard.SnapshotIndex, hard.SnapshotTerm)).AsTask()
-            let records = [| for payload in payloads -> LogRecord.New(term, false, ReadOnlySpan payload) |]
-            do! entries.ReserveAsync(records |> Array.sumBy _.LongLength, CancellationToken.None).AsTask()
-            do! entries.AppendFromLeader(ReadOnlySpan records, entries.Last + 1L)
+
+            let! _ =
+                entries
+                    .SetTermAsync(fun hardState -> HardState(term, hardState.Vote, hardState.SnapshotIndex, hardState.SnapshotTerm))
+                    .AsTask()
+
+            let records = [| for payload in payloads -> LogRecord.Create(term, false, ReadOnlySpan payload) |]
+            do! entries.ReserveUnsyncedBytesAsync(records |> Array.sumBy _.LongLength, CancellationToken.None).AsTask()
+            do! entries.AppendFromLeader(ReadOnlySpan records, entries.LastIndex + 1L)
         }
 
     member _.Start() =
         task {
-            let! started = soonResult (TableGroup.StartAsync(GroupSpec(7L, "table", incarnation), context, new MemoryState(disk), false))
+            let! started =
+                awaitResult (TableGroup.StartAsync(GroupSpec(7L, "table", incarnation), context, new MemoryState(disk), false))
+
             group <- Some started
         }
 
     /// A call of another node.
-    member fake.Hears(from: int64, method: PeerMethod, request: byte array) =
-        soonResult (fake.Group.Endpoint.HandleAsync(from, method, ReadOnlyMemory request, CancellationToken.None).AsTask())
+    member fake.Receive(from: int64, method: PeerMethod, request: byte array) =
+        awaitResult (fake.Group.Endpoint.HandleAsync(from, method, ReadOnlyMemory request, CancellationToken.None).AsTask())
 
     /// Stands for election now, until it leads: its first entry is committed then.
-    member fake.Leads() =
+    member fake.BecomeLeader() =
         task {
             let mutable leads = false
 
             while not leads do
-                let! reply = fake.Hears(2L, PeerMethod.Campaign, [||])
-                leads <- PeerMessages.DecodeNumber reply = 1L
+                let! reply = fake.Receive(2L, PeerMethod.Campaign, [||])
+                leads <- PeerMessageCodec.DecodeNumber reply = 1L
         }
 
     /// A leader's message to it.
@@ -184,12 +192,12 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
             let sent = [| for term, payload in entries -> Entry(term, payload) |]
             let index, previousTerm = previous
             let request = RaftMessages.EncodeAppend<Entry, Entry array>(term, sent, index, previousTerm, commit)
-            let! reply = fake.Hears(from, PeerMethod.Append, request)
+            let! reply = fake.Receive(from, PeerMethod.Append, request)
             return RaftMessages.DecodeAppendReply reply
         }
 
     /// Completes when the group has applied an entry.
-    member _.Applied(index: int64) : Task =
+    member _.WaitForApplied(index: int64) : Task =
         task {
             while group.Value.Status.Applied.Index < index do
                 do! Task.Delay 5
@@ -203,7 +211,7 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
                     | Some started ->
                         failStop.Trigger "the test is over"
                         started.Abort "the test is over"
-                        do! soon (started.DisposeAsync().AsTask())
+                        do! await (started.DisposeAsync().AsTask())
                     | None -> ()
 
                     log.Dispose()

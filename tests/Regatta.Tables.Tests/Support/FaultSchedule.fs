@@ -18,7 +18,7 @@ type SiteFault =
     | Isolate
     | OneWay
     | Heal
-    | Crash of node: int64 * loses: bool
+    | Crash of node: int64 * losesUnsynced: bool
     | CrashAll
     | Hold of node: int64 * fails: bool
     | Flush
@@ -27,56 +27,57 @@ type SiteFault =
 
 type FaultSchedule(site: Site, network: FaultyNetwork, groups: int64 list, seed: int) =
     let random = Random seed
-    let draw (items: 'a list) = items[random.Next items.Length]
+    let pick (items: 'a list) = items[random.Next items.Length]
     let chance percent = random.Next 100 < percent
-    let runs = dict [ for id in site.Ids -> id, new SemaphoreSlim(1) ]
+    let nodeLocks = dict [ for id in site.Ids -> id, new SemaphoreSlim(1) ]
     let installs = ConcurrentDictionary<struct (int64 * int64), Task>()
-    let mutable installed = 0
+    let mutable installCount = 0
     let history = ConcurrentQueue<string>()
 
     /// One start, stop or swap of a node at a time.
-    let alone (id: int64) (work: unit -> Task<unit>) =
+    let withNodeLock (id: int64) (work: unit -> Task<unit>) =
         task {
-            do! runs[id].WaitAsync()
+            do! nodeLocks[id].WaitAsync()
 
             try
                 do! work ()
             finally
-                runs[id].Release() |> ignore
+                nodeLocks[id].Release() |> ignore
         }
 
     let start id =
-        alone id (fun () ->
+        withNodeLock id (fun () ->
             task {
                 if (site.TryNode id).IsNone then
                     let! _ = site.StartNode id
                     ()
             })
 
-    let crash id loses =
+    let crash id losesUnsynced =
         // Unsynced writes are lost, or are still written without an acknowledgement. An installation may wait for a gate that is held until
         // then.
-        if loses then site.TryNode id |> Option.iter (fun node -> node.Gate.Fail(IO.IOException "a test pulls the plug"))
+        if losesUnsynced then
+            site.TryNode id |> Option.iter (fun node -> node.Gate.Fail(IO.IOException "a test pulls the plug"))
 
-        alone id (fun () -> task { if (site.TryNode id).IsSome then do! site.Crash id })
+        withNodeLock id (fun () -> task { if (site.TryNode id).IsSome then do! site.Crash id })
 
     /// The state that the leader's node has on disk, as a snapshot would bring it.
-    let install (id: int64) (need: SnapshotNeed) =
-        alone id (fun () ->
+    let install (id: int64) (need: SnapshotCatchUpRequest) =
+        withNodeLock id (fun () ->
             task {
                 let state = (site.Disk(need.LeaderNodeId).Table need.GroupId).State
-                let own = (site.Disk(id).Table need.GroupId).State
+                let localState = (site.Disk(id).Table need.GroupId).State
                 let index = (GroupRuns.appliedOf state).Index
 
                 match site.TryNode id with
-                | Some node when isNull node.FailStop.Cause && index >= need.LeastIndex && index > (GroupRuns.appliedOf own).Index ->
-                    Interlocked.Increment &installed |> ignore
+                | Some node when isNull node.FailStop.Cause && index >= need.MinIndex && index > (GroupRuns.appliedOf localState).Index ->
+                    Interlocked.Increment &installCount |> ignore
                     do! node.Install(need.GroupId, state)
                 | _ -> ()
             })
 
-    let pairs (one: int64 list) (other: int64 list) =
-        [ for a in one do
+    let pairs (sources: int64 list) (other: int64 list) =
+        [ for a in sources do
               for b in other do
                   a, b
                   b, a ]
@@ -90,35 +91,35 @@ type FaultSchedule(site: Site, network: FaultyNetwork, groups: int64 list, seed:
         | roll when roll < 30 -> Isolate
         | roll when roll < 35 -> OneWay
         | roll when roll < 54 -> Heal
-        | roll when roll < 66 -> Crash(draw site.Ids, chance 70)
+        | roll when roll < 66 -> Crash(pick site.Ids, chance 70)
         | roll when roll < 69 -> CrashAll
-        | roll when roll < 80 -> Hold(draw site.Ids, chance 60)
+        | roll when roll < 80 -> Hold(pick site.Ids, chance 60)
         | roll when roll < 87 -> Flush
-        | roll when roll < 91 -> Move(draw site.Ids, draw site.Ids)
+        | roll when roll < 91 -> Move(pick site.Ids, pick site.Ids)
         | _ -> Restart
 
-    let run trouble =
+    let run fault =
         task {
-            match trouble with
+            match fault with
             | Storm ->
                 for a in site.Ids do
                     for b in site.Ids do
-                        if a <> b && chance 60 then network.SetSky(a, b, drawFaults random)
+                        if a <> b && chance 60 then network.SetFaults(a, b, randomFaults random)
             | Divide ->
                 let nodes = shuffled ()
                 let few, many = List.splitAt (random.Next(1, nodes.Length)) nodes
                 network.Cut(pairs few many)
             | Isolate ->
-                let one = draw site.Ids
-                network.Cut(pairs [ one ] (List.except [ one ] site.Ids))
+                let node = pick site.Ids
+                network.Cut(pairs [ node ] (List.except [ node ] site.Ids))
             | OneWay ->
-                let a = draw site.Ids
+                let a = pick site.Ids
 
                 network.Cut
                     [ for b in site.Ids do
                           if b <> a && chance 70 then (if chance 50 then (a, b) else (b, a)) ]
             | Heal -> network.Heal()
-            | Crash(id, loses) -> do! crash id loses
+            | Crash(id, losesUnsynced) -> do! crash id losesUnsynced
             | CrashAll ->
                 for id in shuffled () do
                     do! crash id (chance 70)
@@ -137,7 +138,7 @@ type FaultSchedule(site: Site, network: FaultyNetwork, groups: int64 list, seed:
                     for group in node.Groups do
                         do! group.MaintainAsync()
             | Move(id, target) ->
-                match site.TryNode id |> Option.bind _.TryGroup(draw groups) with
+                match site.TryNode id |> Option.bind _.TryGroup(pick groups) with
                 | Some group ->
                     use limit = new CancellationTokenSource(random.Next(50, 3000))
 
@@ -155,20 +156,20 @@ type FaultSchedule(site: Site, network: FaultyNetwork, groups: int64 list, seed:
     /// The injected faults, for the report of a failure.
     member _.History = List.ofSeq history
 
-    member _.Installed = Volatile.Read &installed
+    member _.InstallCount = Volatile.Read &installCount
 
     /// A node says that it needs a state; it gets it as soon as nothing else is done to it.
-    member _.NeedsSnapshot(id: int64, need: SnapshotNeed) =
+    member _.OnSnapshotNeeded(id: int64, need: SnapshotCatchUpRequest) =
         let key = struct (id, need.GroupId)
-        let mine = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+        let completion = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
 
-        if installs.TryAdd(key, mine.Task) then
+        if installs.TryAdd(key, completion.Task) then
             task {
                 try
                     do! install id need
-                    mine.SetResult()
+                    completion.SetResult()
                 with e ->
-                    mine.SetException e
+                    completion.SetException e
 
                 installs.TryRemove key |> ignore
             }
@@ -177,14 +178,14 @@ type FaultSchedule(site: Site, network: FaultyNetwork, groups: int64 list, seed:
     member _.Run(steps: int) =
         task {
             for _ in 1..steps do
-                let trouble = choose ()
-                history.Enqueue $"%A{trouble}"
-                do! run trouble
+                let fault = choose ()
+                history.Enqueue $"%A{fault}"
+                do! run fault
                 do! Task.Delay(random.Next(10, 350))
         }
 
     /// All nodes run, and the network is whole.
-    member _.End() =
+    member _.HealAll() =
         task {
             network.Heal()
             do! Task.WhenAll [| for id in site.Ids -> (start id :> Task) |]

@@ -13,9 +13,9 @@ open Regatta.Tables.Tests.InMemoryNetwork
 /// What a link does to a message; chances are of 1.
 type LinkFaults = { Loss: float; Late: float; Repeat: float; MaxDelay: int }
 
-let calm = { Loss = 0.; Late = 0.; Repeat = 0.; MaxDelay = 0 }
+let noFaults = { Loss = 0.; Late = 0.; Repeat = 0.; MaxDelay = 0 }
 
-let drawFaults (random: Random) =
+let randomFaults (random: Random) =
     { Loss = random.NextDouble() * 0.1
       Late = random.NextDouble() * 0.5
       Repeat = random.NextDouble() * 0.3
@@ -27,83 +27,83 @@ let private mayRepeat (method: PeerMethod) = method <> PeerMethod.Propose && met
 type private Draw =
     { Lost: bool
       ReplyLost: bool
-      Noticed: bool
+      IsDetected: bool
       Delay: int
       ReplyDelay: int
       Repeated: int option }
 
 type private Link(seed: int) =
     let random = Random seed
-    member val LinkFaults = calm with get, set
+    member val LinkFaults = noFaults with get, set
 
     member link.Draw(method: PeerMethod) =
         lock random (fun () ->
             let faults = link.LinkFaults
-            let happens chance = random.NextDouble() < chance
-            let delay () = if happens faults.Late then random.Next(1, faults.MaxDelay + 1) else 0
+            let occurs chance = random.NextDouble() < chance
+            let delay () = if occurs faults.Late then random.Next(1, faults.MaxDelay + 1) else 0
 
-            { Lost = happens faults.Loss
-              ReplyLost = happens faults.Loss
-              Noticed = happens 0.5
+            { Lost = occurs faults.Loss
+              ReplyLost = occurs faults.Loss
+              IsDetected = occurs 0.5
               Delay = delay ()
               ReplyDelay = delay ()
-              Repeated = if mayRepeat method && happens faults.Repeat then Some(random.Next(0, faults.MaxDelay + 1)) else None })
+              Repeated = if mayRepeat method && occurs faults.Repeat then Some(random.Next(0, faults.MaxDelay + 1)) else None })
 
 /// Sees what travels: requests when they arrive, replies when they leave.
-type Traffic =
-    abstract Arrives: from: int64 * target: int64 * group: int64 * method: PeerMethod * request: ReadOnlyMemory<byte> -> unit
+type TrafficObserver =
+    abstract OnRequest: from: int64 * target: int64 * group: int64 * method: PeerMethod * request: ReadOnlyMemory<byte> -> unit
 
-    abstract Answered:
+    abstract OnReply:
         from: int64 * target: int64 * group: int64 * method: PeerMethod * request: ReadOnlyMemory<byte> * reply: ReadOnlyMemory<byte> ->
             unit
 
-type FaultyNetwork(seed: int, traffic: Traffic) =
+type FaultyNetwork(seed: int, traffic: TrafficObserver) =
     let links = ConcurrentDictionary<struct (int64 * int64), Link>()
 
     let link (from: int64) (target: int64) =
         links.GetOrAdd(struct (from, target), (fun _ -> Link(seed * 1009 + int from * 31 + int target)))
 
-    let mutable cut = HashSet<struct (int64 * int64)>()
+    let mutable cutLinks = HashSet<struct (int64 * int64)>()
     let mutable healed = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
     let mutable messages = 0L
-    let isCut from target = (Volatile.Read &cut).Contains(struct (from, target))
+    let isCut from target = (Volatile.Read &cutLinks).Contains(struct (from, target))
     let wait (milliseconds: int) = if milliseconds > 0 then Task.Delay milliseconds else Task.CompletedTask
 
     /// There is no answer until the caller's timeout, or until the connection is detected as broken.
-    let silence (target: int64) noticed (token: CancellationToken) : Task<ReadOnlyMemory<byte>> =
+    let dropCall (target: int64) isDetected (token: CancellationToken) : Task<ReadOnlyMemory<byte>> =
         task {
-            if not noticed then do! healed.Task.WaitAsync token
+            if not isDetected then do! healed.Task.WaitAsync token
 
             return raise (PeerUnavailableException(target, true, "the connection broke"))
         }
 
-    member _.Messages = Volatile.Read &messages
+    member _.MessageCount = Volatile.Read &messages
 
-    member _.SetSky(from, target, faults) = (link from target).LinkFaults <- faults
+    member _.SetFaults(from, target, faults) = (link from target).LinkFaults <- faults
 
     /// From here on nothing passes these links, in this direction; what is under way does not arrive.
-    member _.Cut(pairs: (int64 * int64) seq) = Volatile.Write(&cut, HashSet [ for from, target in pairs -> struct (from, target) ])
+    member _.Cut(pairs: (int64 * int64) seq) = Volatile.Write(&cutLinks, HashSet [ for from, target in pairs -> struct (from, target) ])
 
     /// All links pass again, in calm weather. Connections that were silent turn out to be broken.
     member _.Heal() =
         for link in links.Values do
-            link.LinkFaults <- calm
+            link.LinkFaults <- noFaults
 
-        Volatile.Write(&cut, HashSet())
+        Volatile.Write(&cutLinks, HashSet())
 
         Interlocked.Exchange(&healed, TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult()
 
-    interface Carrier with
-        member _.Carry(from, target, group, method, request, deliver, token) =
+    interface Transport with
+        member _.Send(from, target, group, method, request, deliver, token) =
             let arrive () =
                 task {
                     if isCut from target then
-                        return! silence target false token
+                        return! dropCall target false token
                     else
                         Interlocked.Increment &messages |> ignore
-                        traffic.Arrives(from, target, group, method, request)
+                        traffic.OnRequest(from, target, group, method, request)
                         let! reply = deliver ()
-                        traffic.Answered(from, target, group, method, request, reply)
+                        traffic.OnReply(from, target, group, method, request, reply)
                         return reply
                 }
 
@@ -121,12 +121,12 @@ type FaultyNetwork(seed: int, traffic: Traffic) =
             task {
                 let draw = (link from target).Draw method
 
-                if isCut from target && draw.Noticed then raise (PeerUnavailableException(target, false, "there is no connection"))
+                if isCut from target && draw.IsDetected then raise (PeerUnavailableException(target, false, "there is no connection"))
 
                 do! wait draw.Delay
 
                 if draw.Lost then
-                    return! silence target draw.Noticed token
+                    return! dropCall target draw.IsDetected token
                 else
                     match draw.Repeated with
                     | Some delay -> again delay |> ignore
@@ -135,5 +135,5 @@ type FaultyNetwork(seed: int, traffic: Traffic) =
                     let! reply = arrive().WaitAsync token
                     do! wait draw.ReplyDelay
 
-                    if draw.ReplyLost || isCut target from then return! silence target draw.Noticed token else return reply
+                    if draw.ReplyLost || isCut target from then return! dropCall target draw.IsDetected token else return reply
             }

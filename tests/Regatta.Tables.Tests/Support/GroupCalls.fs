@@ -15,7 +15,7 @@ open Regatta.RaftLog.Tests.Fixtures
 let bytes (text: string) = ReadOnlyMemory(Encoding.UTF8.GetBytes text)
 
 let propose (group: ITableGroup) (key: string) (value: string) =
-    soonResult (group.ProposeAsync(PutCommand(bytes key, bytes value, false), CancellationToken.None).AsTask())
+    awaitResult (group.ProposeAsync(PutCommand(bytes key, bytes value, false), CancellationToken.None).AsTask())
 
 /// On a busy machine a leader can lose its place at any time. Then it is written again, as a client would do it with a value of which it does not matter how often it is written.
 let rec put (group: ITableGroup) (key: string) (value: string) =
@@ -40,12 +40,12 @@ let barrierOrTimeout (group: ITableGroup) =
         return outcome.Succeeded
     }
 
-let barrier (group: ITableGroup) = soonResult (group.ReadBarrierAsync(CancellationToken.None).AsTask())
+let barrier (group: ITableGroup) = awaitResult (group.ReadBarrierAsync(CancellationToken.None).AsTask())
 
 type Regatta.Tables.Hosting.GroupHost with
     /// One pass of maintenance over all groups, without the timer.
     member host.MaintainAsync() : Task =
         task {
-            for group in host.OnDisk do
+            for group in host.GroupsOnDisk do
                 do! host.Maintenance.MaintainAsync group
         }

@@ -28,21 +28,21 @@ let appliedOf state = (storeOf state :> ITableStore).Applied
 /// A table in memory whose disk is a copy of it: a crash goes back to the copy.
 type Disk() =
     let mutable state = (MemoryTableStore incarnation).State
-    member val Flushes = 0 with get, set
+    member val FlushCount = 0 with get, set
 
     member _.State
         with get () = state
         and set value = state <- value
 
 /// A store that can be made to fail its next write.
-type private Guarded(inner: MemoryTableStore, failure: unit -> exn option, written: AppliedState -> unit) =
+type private FailingStore(inner: MemoryTableStore, failure: unit -> exn option, written: AppliedState -> unit) =
     let store = inner :> ITableStore
 
     interface ITableStore with
         member _.Applied = store.Applied
-        member _.Latest = store.Latest
+        member _.LatestView = store.LatestView
         member _.NewBatch() = store.NewBatch()
-        member _.SavesBefore = store.SavesBefore
+        member _.SaveValuesBeforeRevision = store.SaveValuesBeforeRevision
 
         member _.Write(batch, next) =
             match failure () with
@@ -56,9 +56,9 @@ type private Guarded(inner: MemoryTableStore, failure: unit -> exn option, writt
         member _.Epoch = store.Epoch
         member _.Get(key, withValue) = store.Get(key, withValue)
         member _.OpenView() = store.OpenView()
-        member _.ReadChain revision = store.ReadChain revision
+        member _.ReadChainHash revision = store.ReadChainHash revision
         member _.OpenChanges(from, parts) = store.OpenChanges(from, parts)
-        member _.Times = store.Times
+        member _.RevisionTimes = store.RevisionTimes
 
 type MemoryState(disk: Disk) =
     let store = MemoryTableStore incarnation
@@ -71,12 +71,12 @@ type MemoryState(disk: Disk) =
     member val Closed = Task.CompletedTask with get, set
 
     /// Told of each write that was applied, before readers are.
-    member val Written: AppliedState -> unit = ignore with get, set
+    member val OnWritten: AppliedState -> unit = ignore with get, set
 
     member _.Rows = store
 
-    interface IGroupState with
-        member this.Store = Guarded(store, (fun () -> this.WriteFailure), (fun state -> this.Written state)) :> ITableStore
+    interface IGroupStorage with
+        member this.Store = FailingStore(store, (fun () -> this.WriteFailure), (fun state -> this.OnWritten state)) :> ITableStore
         member _.Flushed = appliedOf disk.State
         member _.Bytes = 0L
         member _.OldestRevision = 0L
@@ -84,12 +84,12 @@ type MemoryState(disk: Disk) =
         member this.BackgroundError = this.Error
 
         member _.Flush() =
-            disk.Flushes <- disk.Flushes + 1
+            disk.FlushCount <- disk.FlushCount + 1
             disk.State <- store.State
 
         member _.CompactChangelog() = false
-        member _.NoteSkipped(_, _) = ()
-        member _.TryInstall(_, _, _, _) = false
+        member _.RecordSkippedBatch(_, _) = ()
+        member _.TryInstallSnapshot(_, _, _, _) = false
         member this.Closed = this.Closed
         member _.Dispose() = ()
 
@@ -98,17 +98,17 @@ type GroupRun(directory: string, disk: Disk, options: GroupOptions, time: TimePr
     let failStop = new FailStop()
 
     let log = openStore (Path.Combine(directory, "log")) failStop (Some gate)
-    let mutable free = Int64.MaxValue
-    let room = DiskSpaceMonitor(1000L, (fun () -> free))
+    let mutable freeBytes = Int64.MaxValue
+    let diskSpace = DiskSpaceMonitor(1000L, (fun () -> freeBytes))
 
     let context =
         GroupContext(
             1L,
-            SiteMembers.Alone 1L,
+            SiteMembers.SingleNode 1L,
             log,
             Path.Combine(directory, "scratch"),
             failStop,
-            room,
+            diskSpace,
             options,
             NullLoggerFactory.Instance,
             time
@@ -123,19 +123,19 @@ type GroupRun(directory: string, disk: Disk, options: GroupOptions, time: TimePr
     member _.State = state
     member _.Log = log
 
-    member _.Free
+    member _.FreeBytes
         with set value =
-            free <- value
-            room.Measure() |> ignore
+            freeBytes <- value
+            diskSpace.RefreshLevel() |> ignore
 
     member _.Group = nonNull group
 
     member _.Start() =
         task {
-            let! started = soonResult (TableGroup.StartAsync(GroupSpec(7L, "table", incarnation), context, state, false))
+            let! started = awaitResult (TableGroup.StartAsync(GroupSpec(7L, "table", incarnation), context, state, false))
             group <- started
             // What the host does when the node must stop.
-            failStop.Token.Register(fun () -> started.Abort(string failStop.Cause)) |> ignore
+            failStop.FailureToken.Register(fun () -> started.Abort(string failStop.Cause)) |> ignore
             return started
         }
 
@@ -147,7 +147,7 @@ type GroupRun(directory: string, disk: Disk, options: GroupOptions, time: TimePr
 
                     match group with
                     | null -> ()
-                    | started -> do! soon (started.DisposeAsync().AsTask())
+                    | started -> do! await (started.DisposeAsync().AsTask())
 
                     log.Dispose()
                     failStop.Dispose()

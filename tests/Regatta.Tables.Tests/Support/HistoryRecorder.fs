@@ -15,13 +15,13 @@ open Regatta.Spec
 open Regatta.Testing.Tables
 
 /// So few keys that calls meet.
-let private keys = 12
+let private keyCount = 12
 
 let private incarnation = { History = GroupRuns.incarnation.History; Number = GroupRuns.incarnation.Number }
 
 type HistoryRecorder(site: Site, group: int64, seed: int) =
-    let seen = ConcurrentQueue<Observation>()
-    let mutable asked = 0
+    let observations = ConcurrentQueue<Observation>()
+    let mutable requestCount = 0
 
     let write (table: ITableGroup) command (token: CancellationToken) =
         task {
@@ -34,29 +34,29 @@ type HistoryRecorder(site: Site, group: int64, seed: int) =
                 | result, _ -> Outcome.Answered(Translation.reply result)
         }
 
-    let look (table: ITableGroup) query =
+    let readLocal (table: ITableGroup) query =
         use view = table.Reader.OpenView()
 
         match query with
         | Query.Range(op, filter) ->
             let page = Core.Queries.TableQueries.Range(view, Translation.rangeQuery op filter, Core.PageSize.Default)
-            Outcome.Answered { Revision = view.Revision; Response = Response.Range(Translation.answer page) }
+            Outcome.Answered { Revision = view.Revision; Response = Response.Range(Translation.rangeReply page) }
         | Query.Txn txn ->
             Outcome.Answered(Translation.reply (Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, Core.PageSize.Default)))
 
     let read (table: ITableGroup) query (token: CancellationToken) =
         task {
             let! barrier = table.ReadBarrierAsync(token).AsTask()
-            return if barrier.Succeeded then look table query else Outcome.Refused
+            return if barrier.Succeeded then readLocal table query else Outcome.Refused
         }
 
-    let ask (table: ITableGroup) request token =
+    let execute (table: ITableGroup) request token =
         match request with
         | Request.Write command -> write table command token
         | Request.Read query -> read table query token
-        | Request.LocalRead query -> Task.FromResult(look table query)
+        | Request.LocalRead query -> Task.FromResult(readLocal table query)
 
-    member _.Client(number: int, stop: CancellationToken) =
+    member _.RunClient(number: int, stop: CancellationToken) =
         let random = Random(seed * 137 + number)
 
         task {
@@ -64,14 +64,14 @@ type HistoryRecorder(site: Site, group: int64, seed: int) =
                 match site.TryNode site.Ids[random.Next site.Ids.Length] |> Option.bind _.TryGroup(group) with
                 | Some table ->
                     use limit = new CancellationTokenSource(random.Next(100, 3000))
-                    let request = Requests.draw random keys (Interlocked.Increment &asked)
-                    let began = Stopwatch.GetTimestamp()
-                    let! outcome = ask table request limit.Token
+                    let request = Requests.generate random keyCount (Interlocked.Increment &requestCount)
+                    let startedAt = Stopwatch.GetTimestamp()
+                    let! outcome = execute table request limit.Token
 
-                    seen.Enqueue
+                    observations.Enqueue
                         { Client = number
                           Request = request
-                          Began = began
+                          Began = startedAt
                           Ended = Stopwatch.GetTimestamp()
                           Outcome = outcome }
                 | None -> ()
@@ -81,13 +81,13 @@ type HistoryRecorder(site: Site, group: int64, seed: int) =
 
     /// Against the changelog of a node that has everything applied, when nothing is under way.
     member _.Check(reader: Core.ITableReader, checks: SafetyChecks) =
-        let calls = List.ofSeq seen
+        let calls = List.ofSeq observations
         let first = Table.create incarnation
 
-        for contradiction in Witness.check first (ChangelogCheck.records reader) calls |> List.truncate 5 do
-            checks.Violated $"group {group}: a history that cannot be: %A{contradiction}"
+        for contradiction in Serializability.check first (ChangelogCheck.records reader) calls |> List.truncate 5 do
+            checks.RecordViolation $"group {group}: a history that cannot be: %A{contradiction}"
 
         for key in Linearizability.check first calls do
-            checks.Violated $"group {group}: no order explains what was seen of {key}"
+            checks.RecordViolation $"group {group}: no order explains what was seen of {key}"
 
         calls.Length

@@ -24,13 +24,13 @@ open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.InMemorySite
 
 /// Maintenance only runs when a test requests it.
-let private hostOptions (groups: GroupOptions) (site: SiteOptions) (progress: StartProgress) (traces: string) (lowWater: int64) =
+let private hostOptions (groups: GroupOptions) (site: SiteOptions) (progress: StartupStatus) (traces: string) (lowWater: int64) =
     GroupHostOptions(
         Log = smallLog,
         Groups = groups,
         Site = site,
         Progress = progress,
-        TracePath = traces,
+        RaftTraceDirectory = traces,
         LowWaterBytes = lowWater,
         MaintenanceInterval = TimeSpan.FromHours 1.
     )
@@ -43,7 +43,7 @@ type HostedNode(directory: NodeDirectory, host: GroupHost) =
         member _.DisposeAsync() =
             ValueTask(
                 task {
-                    do! soon (host.DisposeAsync().AsTask())
+                    do! await (host.DisposeAsync().AsTask())
                     directory.Dispose()
                 }
                 :> Task
@@ -57,26 +57,26 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
     let ports = ids |> List.map (fun _ -> Ports.Take())
 
     let addresses =
-        ImmutableDictionary.CreateRange(List.map2 (fun id (taken: Ports) -> KeyValuePair(id, $"127.0.0.1:{taken.Raft}")) ids ports)
+        ImmutableDictionary.CreateRange(List.map2 (fun id (reserved: Ports) -> KeyValuePair(id, $"127.0.0.1:{reserved.Raft}")) ids ports)
 
     let nodes = ConcurrentDictionary<int64, HostedNode>()
-    let progress = ConcurrentDictionary<int64, StartProgress>()
+    let progress = ConcurrentDictionary<int64, StartupStatus>()
     let traces = Path.Combine(root, "traces")
     let pathOf (id: int64) = Path.Combine(root, $"node-{id}")
 
     new(root, count) = new HostedSite(root, count, ConsensusEngine.Raft)
     new(root) = new HostedSite(root, 3L)
     member _.Ids = ids
-    member val Groups = quickOn engine (TimeSpan.FromSeconds 20.) with get, set
+    member val Groups = fastOptionsOn engine (TimeSpan.FromSeconds 20.) with get, set
 
     /// Faults that the specification does not allow, so that traces are not checked.
-    member val Breaks: RaftTraceCheck.Reason option = None with get, set
+    member val ExpectedViolation: RaftTraceCheck.Reason option = None with get, set
 
     /// Of each node's disk; without it none is ever low.
     member val LowWaterBytes: (int64 -> int64) = (fun _ -> 0L) with get, set
 
     /// Disks keep synced data. The specification does not cover restored copies, so traces are not checked for them.
-    member val HasHonestDisks = true with get, set
+    member val HasDurableDisks = true with get, set
     member _.PathOf(id: int64) = pathOf id
     member _.Node(id: int64) = nodes[id]
 
@@ -85,10 +85,10 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
         task {
             let directory = NodeDirectory.OpenInSite(pathOf id, NodeRole.Leader, id)
             let others = SiteOptions(Name = "north", Members = addresses, ListenAddress = addresses[id])
-            progress[id] <- StartProgress()
+            progress[id] <- StartupStatus()
 
             let! host =
-                soonResult (
+                awaitResult (
                     GroupHost.OpenAsync(
                         directory,
                         hostOptions site.Groups others progress[id] traces (site.LowWaterBytes id),
@@ -109,20 +109,20 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
             do! Task.WhenAll [| for id in ids -> (site.StartNode id :> Task) |]
 
             // All at once, as nodes do: one that answered late when the site was founded waits for the others.
-            let! _ = soonResult (Task.WhenAll [| for id in ids -> site.StartGroup(id, group) |])
+            let! _ = awaitResult (Task.WhenAll [| for id in ids -> site.StartGroup(id, group) |])
             ()
         }
 
     /// Completes when the node's start progress contains this text.
-    member _.WaitsFor(id: int64, what: string) =
-        let rec look () =
+    member _.WaitForProgress(id: int64, what: string) =
+        let rec poll () =
             task {
-                if not (progress[id].WaitsFor.Contains what) then
+                if not (progress[id].Status.Contains what) then
                     do! Task.Delay 10
-                    return! look ()
+                    return! poll ()
             }
 
-        soon (look ())
+        await (poll ())
 
     /// As a crash does it: what was not flushed of the tables is gone.
     member _.Crash(id: int64) =
@@ -153,17 +153,17 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
     member _.Table(id: int64, group: int64) : TableGroup = nonNull (nodes[id].Host.Groups.Find group)
 
     /// One of these leads the group, as all of them see it.
-    member site.Leader(group: int64, among: int64 list) =
-        let rec look () =
+    member site.WaitForLeader(group: int64, among: int64 list) =
+        let rec poll () =
             task {
                 match among |> List.map (fun id -> site.Group(id, group).LeaderNodeId) |> List.distinct with
                 | [ leader ] when List.contains leader among -> return leader
                 | _ ->
                     do! Task.Delay 10
-                    return! look ()
+                    return! poll ()
             }
 
-        soonResult (look ())
+        awaitResult (poll ())
 
     interface IAsyncDisposable with
         member site.DisposeAsync() =
@@ -175,13 +175,13 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
                                 for id in ids do
                                     do! site.Crash id
 
-                                for taken in ports do
-                                    (taken :> IDisposable).Dispose()
+                                for reserved in ports do
+                                    (reserved :> IDisposable).Dispose()
                             })
 
                     AsyncDisposal.check (fun () ->
-                        match site.Breaks with
-                        | _ when not site.HasHonestDisks -> ()
+                        match site.ExpectedViolation with
+                        | _ when not site.HasDurableDisks -> ()
                         | None -> Traces.verify (Traces.read traces) |> ignore
                         | Some reason ->
                             match RaftTraceCheck.check (Traces.read traces) with

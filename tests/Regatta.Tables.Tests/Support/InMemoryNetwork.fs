@@ -8,15 +8,15 @@ open System.Threading.Tasks
 open Regatta.Transport
 
 /// What becomes of one call: decided when it is sent, and again when its reply comes back.
-type Fate =
+type Delivery =
     | Delivered
     | Lost
     /// Never answered: the other node is paused, but still connected.
     | Held
 
 /// How calls travel when they do not simply arrive: runs `deliver`, which is the call at its target, as often as the network wants to.
-type Carrier =
-    abstract Carry:
+type Transport =
+    abstract Send:
         from: int64 *
         target: int64 *
         group: int64 *
@@ -28,28 +28,28 @@ type Carrier =
 
 type InMemoryNetwork() =
     let handlers = ConcurrentDictionary<int64, IPeerHandler>()
-    let cut = ConcurrentDictionary<struct (int64 * int64), unit>()
-    member val Decide: int64 -> int64 -> PeerMethod -> Fate = (fun _ _ _ -> Delivered) with get, set
+    let cutLinks = ConcurrentDictionary<struct (int64 * int64), unit>()
+    member val Decide: int64 -> int64 -> PeerMethod -> Delivery = (fun _ _ _ -> Delivered) with get, set
 
     /// How long a node has heard nothing of another one.
     member val TimeSinceLastMessage: int64 -> int64 -> TimeSpan = (fun _ _ -> TimeSpan.Zero) with get, set
 
     /// None: calls arrive at once unless their link is cut.
-    member val Carrier: Carrier option = None with get, set
+    member val Transport: Transport option = None with get, set
 
     member _.Attach(node: int64, handler: IPeerHandler) = handlers[node] <- handler
     member _.Detach(node: int64) = handlers.TryRemove node |> ignore
 
     /// Both directions.
     member _.Cut(a: int64, b: int64) =
-        cut[struct (a, b)] <- ()
-        cut[struct (b, a)] <- ()
+        cutLinks[struct (a, b)] <- ()
+        cutLinks[struct (b, a)] <- ()
 
-    member _.Join(a: int64, b: int64) =
-        cut.TryRemove(struct (a, b)) |> ignore
-        cut.TryRemove(struct (b, a)) |> ignore
+    member _.Reconnect(a: int64, b: int64) =
+        cutLinks.TryRemove(struct (a, b)) |> ignore
+        cutLinks.TryRemove(struct (b, a)) |> ignore
 
-    member _.IsUp(from: int64, target: int64) = handlers.ContainsKey target && not (cut.ContainsKey(struct (from, target)))
+    member _.IsUp(from: int64, target: int64) = handlers.ContainsKey target && not (cutLinks.ContainsKey(struct (from, target)))
 
     member private network.Deliver
         (from: int64, target: int64, group: int64, method: PeerMethod, request: ReadOnlyMemory<byte>)
@@ -90,8 +90,8 @@ type InMemoryNetwork() =
         let copy = ReadOnlyMemory(request.ToArray())
         let deliver () = network.Deliver(from, target, group, method, copy)
 
-        match network.Carrier with
-        | Some carrier -> carrier.Carry(from, target, group, method, copy, deliver, token)
+        match network.Transport with
+        | Some carrier -> carrier.Send(from, target, group, method, copy, deliver, token)
         | None -> network.Direct(from, target, method, deliver, token)
 
     member network.Peer(from: int64, target: int64) =

@@ -24,7 +24,7 @@ open Regatta.Tables.Tests.InMemoryNetwork
 open Regatta.Tables.Tests.TraceLines
 
 /// There are no real disks here, but all nodes share this process: a short pause must not cost a leader its leadership.
-let quickTransferring (campaign: TimeSpan) engine (patience: TimeSpan) =
+let fastOptionsWithCampaign (campaign: TimeSpan) engine (timeout: TimeSpan) =
     GroupOptions(
         Engine = engine,
         ElectionTimeout = TimeSpan.FromSeconds 1.5,
@@ -32,19 +32,19 @@ let quickTransferring (campaign: TimeSpan) engine (patience: TimeSpan) =
         HeartbeatInterval = TimeSpan.FromMilliseconds 60.,
         VoteTimeout = TimeSpan.FromMilliseconds 300.,
         AppendTimeout = TimeSpan.FromSeconds 2.,
-        CampaignTimeout = campaign,
-        LeaderTimeout = patience,
-        BarrierTimeout = patience
+        TransferCampaignTimeout = campaign,
+        LeaderWaitTimeout = timeout,
+        ReadBarrierTimeout = timeout
     )
 
-let quickOn engine patience = quickTransferring (GroupOptions().CampaignTimeout) engine patience
+let fastOptionsOn engine timeout = fastOptionsWithCampaign (GroupOptions().TransferCampaignTimeout) engine timeout
 
-let quickWith patience = quickOn ConsensusEngine.Raft patience
+let fastOptionsWith timeout = fastOptionsOn ConsensusEngine.Raft timeout
 
-let quick = quickWith (TimeSpan.FromSeconds 10.)
+let fastOptions = fastOptionsWith (TimeSpan.FromSeconds 10.)
 
 /// For tests of what only DotNext's engine does.
-let quickDotNext = quickOn DotNextEngine.Instance (TimeSpan.FromSeconds 10.)
+let fastDotNextOptions = fastOptionsOn DotNextEngine.Instance (TimeSpan.FromSeconds 10.)
 
 /// The data that a node keeps between runs.
 type NodeDisk(directory: string) =
@@ -54,29 +54,29 @@ type NodeDisk(directory: string) =
 
 /// Observers of the nodes.
 [<NoEquality; NoComparison>]
-type SiteWatch =
+type SiteObserver =
     {
         /// A group has started on a node.
         Started: int64 -> TableGroup -> unit
         /// A node has applied entries of a group up to here.
         Applied: int64 -> int64 -> AppliedState -> unit
         /// A node cannot be helped by entries.
-        NeedsSnapshot: int64 -> SnapshotNeed -> unit
+        NeedsSnapshot: int64 -> SnapshotCatchUpRequest -> unit
     }
 
-let nobodyWatches =
+let noObserver =
     { Started = (fun _ _ -> ())
       Applied = (fun _ _ _ -> ())
       NeedsSnapshot = (fun _ _ -> ()) }
 
 /// One run of a node.
 type SiteNode
-    (id: int64, ids: int64 list, disk: NodeDisk, network: InMemoryNetwork, options: GroupOptions, watch: SiteWatch, traces: TraceLines) =
+    (id: int64, ids: int64 list, disk: NodeDisk, network: InMemoryNetwork, options: GroupOptions, watch: SiteObserver, traces: TraceLines) =
     let failStop = new FailStop()
     let gate = WriteGate()
     let trace = traces.Of(id, ids.Length)
     let log = openStoreTraced trace smallLog (Path.Combine(disk.Directory, "log")) failStop (Some gate)
-    let room = DiskSpaceMonitor(0L, (fun () -> Int64.MaxValue))
+    let diskSpace = DiskSpaceMonitor(0L, (fun () -> Int64.MaxValue))
     let members = SiteMembers(id, ids, (fun target -> network.Peer(id, target)))
     let scratch = Path.Combine(disk.Directory, "scratch", Guid.NewGuid().ToString "N")
 
@@ -87,32 +87,32 @@ type SiteNode
             log,
             scratch,
             failStop,
-            room,
+            diskSpace,
             options,
             NullLoggerFactory.Instance,
             TimeProvider.System,
-            NeedSnapshot = (fun need -> watch.NeedsSnapshot id need)
+            RequestSnapshot = (fun need -> watch.NeedsSnapshot id need)
         )
 
     let groups = ConcurrentDictionary<int64, TableGroup>()
 
-    let beating = new CancellationTokenSource()
+    let stopHeartbeats = new CancellationTokenSource()
 
     let heartbeat () =
         task {
             use timer = new PeriodicTimer(options.HeartbeatInterval)
 
             try
-                while! timer.WaitForNextTickAsync(beating.Token) do
+                while! timer.WaitForNextTickAsync(stopHeartbeats.Token) do
                     context.Consensus.Tick()
             with :? OperationCanceledException ->
                 ()
         }
 
-    let heart = heartbeat ()
+    let heartbeatLoop = heartbeat ()
 
     do
-        failStop.Token.Register(fun () ->
+        failStop.FailureToken.Register(fun () ->
             for group in groups.Values do
                 group.Abort(string failStop.Cause))
         |> ignore
@@ -125,8 +125,8 @@ type SiteNode
 
     member node.Start(group: int64) =
         task {
-            let state = new MemoryState(disk.Table group, Written = watch.Applied id group)
-            let! started = soonResult (TableGroup.StartAsync(GroupSpec(group, $"table{group}", incarnation), context, state, false))
+            let state = new MemoryState(disk.Table group, OnWritten = watch.Applied id group)
+            let! started = awaitResult (TableGroup.StartAsync(GroupSpec(group, $"table{group}", incarnation), context, state, false))
             // First: from then on others reach it.
             watch.Started id started
             groups[group] <- started
@@ -144,12 +144,12 @@ type SiteNode
         task {
             match groups.TryRemove group with
             | true, stopped ->
-                do! soon (stopped.DisposeAsync().AsTask())
+                do! await (stopped.DisposeAsync().AsTask())
                 let applied = appliedOf state
                 let entries = EntryLog(log, group)
-                entries.OpenForSwitch()
-                let next = StateSwitch(Nullable(), applied.Index, applied.Term)
-                do! entries.SwitchAsync &next
+                entries.OpenForSnapshotInstall()
+                let next = SnapshotMetadata(Nullable(), applied.Index, applied.Term)
+                do! entries.InstallSnapshotAsync &next
                 (disk.Table group).State <- state
                 let! _ = node.Start group
                 ()
@@ -159,7 +159,7 @@ type SiteNode
     /// The network no longer knows the node, its log takes nothing more, what was not flushed of its tables is gone.
     member _.Crash() =
         network.Detach id
-        beating.Cancel()
+        stopHeartbeats.Cancel()
         failStop.Trigger "a test crashes the node"
 
     interface IPeerHandler with
@@ -178,10 +178,10 @@ type SiteNode
             ValueTask(
                 task {
                     network.Detach id
-                    beating.Cancel()
-                    do! heart
+                    stopHeartbeats.Cancel()
+                    do! heartbeatLoop
                     gate.Open()
-                    do! soon (Task.WhenAll [| for group in groups.Values -> group.DisposeAsync().AsTask() |])
+                    do! await (Task.WhenAll [| for group in groups.Values -> group.DisposeAsync().AsTask() |])
                     log.Dispose()
                     trace.Dispose()
                     failStop.Dispose()
@@ -190,15 +190,15 @@ type SiteNode
             )
 
 /// A site of so many nodes, each on a directory of its own, with the same groups on all of them. At its end all that its nodes did is held against the specification.
-type Site(directory: string, count: int, groups: int64 list, options: GroupOptions, watch: SiteWatch) =
+type Site(directory: string, count: int, groups: int64 list, options: GroupOptions, watch: SiteObserver) =
     let ids = [ for number in 1..count -> int64 number ]
     let network = InMemoryNetwork()
     let disks = dict [ for id in ids -> id, NodeDisk(Path.Combine(directory, $"node-{id}")) ]
     let nodes = ConcurrentDictionary<int64, SiteNode>()
     let traces = TraceLines()
 
-    new(directory, count, groups, options) = new Site(directory, count, groups, options, nobodyWatches)
-    new(directory, count) = new Site(directory, count, [ 7L ], quick)
+    new(directory, count, groups, options) = new Site(directory, count, groups, options, noObserver)
+    new(directory, count) = new Site(directory, count, [ 7L ], fastOptions)
     member _.Ids = ids
     member _.Network = network
 
@@ -250,14 +250,14 @@ type Site(directory: string, count: int, groups: int64 list, options: GroupOptio
         }
 
     /// Waits until one of these nodes leads the group, as all of them see it.
-    member site.Leader(group: int64, among: int64 list) =
+    member site.WaitForLeader(group: int64, among: int64 list) =
         // While a snapshot is installed, the group is unavailable.
         let leaderOf (id: int64) =
             match site.TryNode id |> Option.bind _.TryGroup(group) with
             | Some found -> found.LeaderNodeId
             | None -> 0L
 
-        let rec look () =
+        let rec poll () =
             task {
                 let seen = among |> List.map leaderOf |> List.distinct
 
@@ -265,10 +265,10 @@ type Site(directory: string, count: int, groups: int64 list, options: GroupOptio
                 | [ leader ] when List.contains leader among -> return leader
                 | _ ->
                     do! Task.Delay(10)
-                    return! look ()
+                    return! poll ()
             }
 
-        soonResult (look ())
+        awaitResult (poll ())
 
     interface IAsyncDisposable with
         member site.DisposeAsync() =

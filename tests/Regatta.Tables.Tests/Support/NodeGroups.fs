@@ -30,14 +30,14 @@ type Node(path: string, options: GroupHostOptions) =
     member _.Start(group: int64) =
         task {
             let spec = GroupSpec(group, $"table{group}", Incarnation(history, group))
-            return! soonResult (host.StartAsync(spec, CancellationToken.None).AsTask())
+            return! awaitResult (host.StartAsync(spec, CancellationToken.None).AsTask())
         }
 
     interface IAsyncDisposable with
         member _.DisposeAsync() =
             ValueTask(
                 task {
-                    do! soon (host.DisposeAsync().AsTask())
+                    do! await (host.DisposeAsync().AsTask())
                     directory.Dispose()
                 }
                 :> Task

@@ -21,7 +21,7 @@ open Regatta.Testing.TaskFixtures
 open Regatta.RaftLog.Tests.Fixtures
 open Regatta.Tables.Tests.SnapshotFixtures
 
-let asker = -1L
+let requesterId = -1L
 
 /// One node of a leader site, with one table. What it answers can be changed on the way.
 type RemoteSite(incarnation: Incarnation, seed: int) =
@@ -31,13 +31,13 @@ type RemoteSite(incarnation: Incarnation, seed: int) =
     let store = TableStore.Open(directory.Sub "table", incarnation, environment)
     let mutable reads = 0
 
-    let mutable spoil: string -> unit = ignore
+    let mutable corrupt: string -> unit = ignore
 
     let checkpoint (target: string) =
         store.Checkpoint target
-        spoil target
+        corrupt target
 
-    let origin _ _ = SnapshotOrigin(Action<string> checkpoint, (fun () -> store.Applied), (fun () -> 900L))
+    let origin _ _ = SnapshotCallbacks(Action<string> checkpoint, (fun () -> store.Applied), (fun () -> 900L))
 
     let source =
         new SnapshotSource(
@@ -55,34 +55,34 @@ type RemoteSite(incarnation: Incarnation, seed: int) =
     member _.Write entries = fill store random entries
 
     /// What happens to the files of a state before they are hashed and given away.
-    member _.Spoil
-        with set value = spoil <- value
+    member _.Corrupt
+        with set value = corrupt <- value
 
     /// What is waited for before a call is answered.
-    member val Before: PeerMethod -> CancellationToken -> Task = (fun _ _ -> Task.CompletedTask) with get, set
+    member val BeforeReply: PeerMethod -> CancellationToken -> Task = (fun _ _ -> Task.CompletedTask) with get, set
 
     /// What becomes of an answer.
-    member val Change: PeerMethod -> byte array -> byte array = (fun _ reply -> reply) with get, set
+    member val RewriteReply: PeerMethod -> byte array -> byte array = (fun _ reply -> reply) with get, set
 
     /// Another follower opens what the table is now, and does not close it.
-    member _.Hold() =
+    member _.PinSnapshot() =
         task {
             let request = ReadOnlyMemory(SnapshotOpenRequest(0L).Encode())
-            let! _ = source.HandleAsync(asker - 1L, 1L, PeerMethod.SnapshotOpen, request, CancellationToken.None)
+            let! _ = source.HandleAsync(requesterId - 1L, 1L, PeerMethod.SnapshotOpen, request, CancellationToken.None)
             ()
         }
 
     /// Pieces that were read.
-    member _.Reads = Volatile.Read &reads
+    member _.ReadCount = Volatile.Read &reads
 
     member site.Call =
         RemoteSiteCall(fun call request token ->
             task {
                 let method = LanguagePrimitives.EnumOfValue<byte, PeerMethod> call
                 if method = PeerMethod.SnapshotRead then Interlocked.Increment &reads |> ignore
-                do! site.Before method token
-                let! reply = source.HandleAsync(asker, 1L, method, request, token)
-                return ReadOnlyMemory(site.Change method (reply.ToArray()))
+                do! site.BeforeReply method token
+                let! reply = source.HandleAsync(requesterId, 1L, method, request, token)
+                return ReadOnlyMemory(site.RewriteReply method (reply.ToArray()))
             })
 
     interface IAsyncDisposable with
@@ -98,7 +98,7 @@ type RemoteSite(incarnation: Incarnation, seed: int) =
             )
 
 /// A hash over all records.
-let recordsOf (reader: ITableReader) =
+let recordsHash (reader: ITableReader) =
     use view = reader.OpenView()
     use cursor = view.Scan(KeyRange.From(ReadOnlyMemory [||]))
     let hash = XxHash128()
@@ -110,15 +110,15 @@ let recordsOf (reader: ITableReader) =
 
     view.Revision, hash.GetCurrentHashAsUInt128()
 
-let fakeFrom (leastRevision: int64) (host: GroupHost) (group: int64) (remote: RemoteSite) (token: CancellationToken) =
-    host.StageAsync(group, remote.Call, leastRevision, Nullable(), token).WaitAsync patience
+let stageFrom (minRevision: int64) (host: GroupHost) (group: int64) (remote: RemoteSite) (token: CancellationToken) =
+    host.StageRemoteSnapshotAsync(group, remote.Call, minRevision, Nullable(), token).WaitAsync testTimeout
 
-let fake host group remote token = fakeFrom 1L host group remote token
+let stage host group remote token = stageFrom 1L host group remote token
 
 /// Whether it was installed, and the resulting revision.
 let propose (group: ITableGroup) (install: InstallCommand) =
     task {
-        let! outcome = soonResult (group.ProposeAsync(install, CancellationToken.None).AsTask())
+        let! outcome = awaitResult (group.ProposeAsync(install, CancellationToken.None).AsTask())
 
         match outcome.Result with
         | :? ReplicatedResult as result -> return result.IsApplied, result.Revision
@@ -126,22 +126,23 @@ let propose (group: ITableGroup) (install: InstallCommand) =
     }
 
 /// The staged snapshots of a group on a node's disk, including one that is the table's state.
-let stagedOf (directory: NodeDirectory) (group: int64) = directory.States(group).Names |> Seq.filter TableStates.IsContentHash |> List.ofSeq
+let stagedOf (directory: NodeDirectory) (group: int64) =
+    directory.GetTableCopies(group).CopyIds |> Seq.filter TableCopyStore.IsContentHash |> List.ofSeq
 
 /// What is on its way to a node's disk for a group.
-let onTheWay (directory: NodeDirectory) (group: int64) = Directory.Exists(SnapshotPaths.OfStaged(directory, group).Root)
+let hasPartialFetch (directory: NodeDirectory) (group: int64) = Directory.Exists(SnapshotDownloadPaths.ForStaging(directory, group).Root)
 
 /// Looks again until it is so.
-let untilSoAsync (look: unit -> Task<bool>) =
+let pollUntilAsync (condition: unit -> Task<bool>) =
     let rec again () =
         task {
-            let! isSo = look ()
+            let! isMet = condition ()
 
-            if not isSo then
+            if not isMet then
                 do! Task.Delay 10
                 return! again ()
         }
 
-    soon (again ())
+    await (again ())
 
-let untilSo (look: unit -> bool) = untilSoAsync (look >> Task.FromResult)
+let pollUntil (condition: unit -> bool) = pollUntilAsync (condition >> Task.FromResult)

@@ -28,11 +28,11 @@ let group = 10001L
 let incarnation = Incarnation(history, group)
 let chunkBytes = 16 <<< 10
 let inFlight = 4
-let fetchOptions = SnapshotFetchOptions(ChunkBytes = chunkBytes, ReadsInFlight = inFlight, IsPaced = false)
+let fetchOptions = SnapshotFetchOptions(MaxChunkBytes = chunkBytes, MaxReadsInFlight = inFlight, UsesTransferWindow = false)
 
 /// Entries of puts with random keys and values, in Raft term 3.
 let fill (store: TableStore) (random: Random) (entries: int) =
-    let machine = TableMachine(store, Guid.Empty)
+    let machine = TableStateMachine(store, Guid.Empty)
 
     for _ in 1..entries do
         let writer = EntryWriter()
@@ -47,7 +47,7 @@ let fill (store: TableStore) (random: Random) (entries: int) =
 
 /// All that a table holds: how far it is, a hash of all records, one of the whole changelog.
 [<NoComparison>]
-type Content = { Applied: AppliedState; Records: int; Data: UInt128; Changes: UInt128 }
+type TableContent = { Applied: AppliedState; Records: int; Data: UInt128; Changes: UInt128 }
 
 let content (store: TableStore) =
     let data = XxHash128()
@@ -106,13 +106,13 @@ let contentOf (directory: string) =
     content store
 
 /// A node that has tables with some thousand keys on several files, and serves snapshots of them.
-type ServingNode(seed: int, options: SnapshotSourceOptions) =
+type SourceNode(seed: int, options: SnapshotSourceOptions) =
     let directory = new TemporaryDirectory()
     let environment = environment ()
     let time = FakeTimeProvider()
     let random = Random seed
     let store = TableStore.Open(directory.Sub "tables/10001", incarnation, environment)
-    let contents = Dictionary<int64, Content>()
+    let contents = Dictionary<int64, TableContent>()
     let mutable checkpoints = 0
 
     let checkpoint (target: string) =
@@ -121,9 +121,9 @@ type ServingNode(seed: int, options: SnapshotSourceOptions) =
         contents[store.Applied.Index] <- content store
 
     // Groups 1 to 9 have the same table: what is limited per node does not look inside.
-    let find (asked: int64) (_: UInt128) =
-        if asked = group || asked < 10L then
-            SnapshotOrigin(Action<string> checkpoint, (fun () -> store.Applied), (fun () -> 5L))
+    let find (groupId: int64) (_: UInt128) =
+        if groupId = group || groupId < 10L then
+            SnapshotCallbacks(Action<string> checkpoint, (fun () -> store.Applied), (fun () -> 5L))
         else
             Unchecked.defaultof<_>
 
@@ -134,7 +134,7 @@ type ServingNode(seed: int, options: SnapshotSourceOptions) =
             fill store random 10
             store.Flush()
 
-    new(seed) = new ServingNode(seed, SnapshotSourceOptions())
+    new(seed) = new SourceNode(seed, SnapshotSourceOptions())
     member _.Store = store
     member _.Source = source
     member _.Time = time
@@ -142,7 +142,7 @@ type ServingNode(seed: int, options: SnapshotSourceOptions) =
     member _.Scratch = directory.Sub "scratch"
 
     /// Snapshots that are on disk.
-    member node.OnDisk = if Directory.Exists node.Scratch then Directory.GetDirectories(node.Scratch).Length else 0
+    member node.SnapshotsOnDisk = if Directory.Exists node.Scratch then Directory.GetDirectories(node.Scratch).Length else 0
 
     /// What a snapshot at this index must hold.
     member _.ContentAt index = contents[index]
@@ -150,9 +150,9 @@ type ServingNode(seed: int, options: SnapshotSourceOptions) =
     member _.Write entries = fill store random entries
 
     /// Deletes all snapshots, as after a long time without reads.
-    member _.Forget() =
+    member _.ExpireSnapshots() =
         time.Advance(TimeSpan.FromMinutes 2.)
-        source.SweepAsync()
+        source.DeleteIdleSnapshotsAsync()
 
     interface IAsyncDisposable with
         member _.DisposeAsync() =
@@ -167,7 +167,7 @@ type ServingNode(seed: int, options: SnapshotSourceOptions) =
             )
 
 /// What the network does to a call.
-type Fate =
+type Delivery =
     | Answered
     /// The request is lost and the connection with it: every call fails until it is made again.
     | CutBefore
@@ -177,25 +177,25 @@ type Fate =
     | Flipped of int
 
 /// The serving node as another node calls it, without a network in between.
-type DirectPeer(node: ServingNode, ownId: int64) =
-    let mutable broken = false
+type DirectPeer(node: SourceNode, localId: int64) =
+    let mutable isBroken = false
     let mutable sent = 0L
     let mutable running = 0
     let calls = List<PeerMethod>()
-    member val Fate: PeerMethod -> Fate = (fun _ -> Answered) with get, set
+    member val Delivery: PeerMethod -> Delivery = (fun _ -> Answered) with get, set
 
     /// Bytes of all replies to reads, those that were lost included.
-    member _.Sent = sent
+    member _.SentBytes = sent
 
     member _.Calls(method: PeerMethod) = calls |> Seq.filter (fun call -> call = method) |> Seq.length
 
     /// Calls under way.
-    member _.Running = Volatile.Read &running
+    member _.InFlightCount = Volatile.Read &running
 
-    member _.Reconnect() = broken <- false
+    member _.Reconnect() = isBroken <- false
 
     member private _.Cut(wasSent) : exn =
-        broken <- true
+        isBroken <- true
         PeerUnavailableException(3L, wasSent, "cut by the test")
 
     member private peer.Call(group, method, request: ReadOnlyMemory<byte>, token: CancellationToken) =
@@ -204,19 +204,19 @@ type DirectPeer(node: ServingNode, ownId: int64) =
             token.ThrowIfCancellationRequested()
 
             // One call at a time decides about its fate and is counted; the source itself is called by many at once.
-            let fate =
+            let delivery =
                 lock calls (fun () ->
-                    if broken then raise (peer.Cut false)
+                    if isBroken then raise (peer.Cut false)
 
                     calls.Add method
-                    let fate = peer.Fate method
-                    if fate = CutBefore then raise (peer.Cut false)
-                    fate)
+                    let delivery = peer.Delivery method
+                    if delivery = CutBefore then raise (peer.Cut false)
+                    delivery)
 
             let! reply =
                 task {
                     try
-                        return! node.Source.HandleAsync(ownId, group, method, ReadOnlyMemory(request.ToArray()), token)
+                        return! node.Source.HandleAsync(localId, group, method, ReadOnlyMemory(request.ToArray()), token)
                     with e when not (e :? OperationCanceledException) ->
                         return raise (PeerCallException e.Message)
                 }
@@ -224,7 +224,7 @@ type DirectPeer(node: ServingNode, ownId: int64) =
             let bytes = reply.ToArray()
             if method = PeerMethod.SnapshotRead then Interlocked.Add(&sent, int64 bytes.Length) |> ignore
 
-            match fate with
+            match delivery with
             | Flipped at -> bytes[at % bytes.Length] <- bytes[at % bytes.Length] ^^^ 16uy
             | CutAfter -> raise (peer.Cut true)
             | CutBefore
@@ -235,7 +235,7 @@ type DirectPeer(node: ServingNode, ownId: int64) =
 
     interface IPeer with
         member _.NodeId = 3L
-        member _.IsConnected = not broken
+        member _.IsConnected = not isBroken
         member _.Connection = null
         member _.TimeSinceLastMessage = TimeSpan.Zero
 
@@ -254,12 +254,19 @@ type FetchingNode(path: string, time: TimeProvider) =
     let directory = NodeDirectory.Open(path, NodeRole.Leader, 1L, Nullable history)
 
     let fetch =
-        SnapshotFetch(SnapshotPaths.OfLeader(directory, group), group, incarnation, fetchOptions, time, NullLogger<SnapshotFetch>.Instance)
+        SnapshotFetch(
+            SnapshotDownloadPaths.ForCatchUp(directory, group),
+            group,
+            incarnation,
+            fetchOptions,
+            time,
+            NullLogger<SnapshotFetch>.Instance
+        )
 
     member _.Directory = directory
 
-    member _.Fetch(peer: IPeer, least: int64, token: CancellationToken) =
-        fetch.RunAsync(peer, SnapshotOpenRequest least, token).WaitAsync patience
+    member _.Fetch(peer: IPeer, minIndex: int64, token: CancellationToken) =
+        fetch.RunAsync(peer, SnapshotOpenRequest minIndex, token).WaitAsync testTimeout
 
     member node.Fetch(peer: IPeer) = node.Fetch(peer, 0L, CancellationToken.None)
 
@@ -267,10 +274,10 @@ type FetchingNode(path: string, time: TimeProvider) =
         member _.Dispose() = directory.Dispose()
 
 /// The exception that a task ends with.
-let failing (work: Task) =
+let exceptionOf (work: Task) =
     task {
         try
-            do! work.WaitAsync patience
+            do! work.WaitAsync testTimeout
             return Expecto.Tests.failtest "it was expected to fail"
         with
         | :? Expecto.AssertException as e -> return raise e

@@ -15,7 +15,7 @@ type private Sink(lines: ConcurrentQueue<string>) =
 /// What nodes in this process write down.
 type TraceLines() =
     let lines = ConcurrentQueue<string>()
-    member _.Of(node: int64, members: int) = new GroupTrace(node, members, new Sink(lines))
+    member _.Of(node: int64, members: int) = new RaftEventTrace(node, members, new Sink(lines))
 
     /// In the order of time.
     member _.Events = lines.ToArray() |> Seq.map RaftTrace.Line.parse |> Seq.sortBy _.Time

@@ -15,19 +15,19 @@ open Regatta.Tables.Tests.InMemorySite
 open Regatta.Tables.Tests.SafetyChecks
 
 /// What a client was told of one write. Each write has a key of its own.
-type private Told =
+type private ClientOutcome =
     | Revision of int64
-    | Nothing
+    | NotWritten
     | Unknown
 
 type Counts = { Acknowledged: int; Refused: int; Unknown: int; Reads: int; Moments: int }
 
 type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
-    let writes = ConcurrentDictionary<struct (int64 * string), Told>()
+    let writes = ConcurrentDictionary<struct (int64 * string), ClientOutcome>()
     let floors = dict [ for group in groups -> group, ref 0L ]
-    let raised = dict [ for group in groups -> group, List<struct (int64 * int64)>() ]
+    let floorHistory = dict [ for group in groups -> group, List<struct (int64 * int64)>() ]
     let mutable reads = 0
-    let mutable moments = 0
+    let mutable contactChecks = 0
 
     /// The newest revision that anybody has been shown.
     let floor group = Volatile.Read &floors[group].contents
@@ -38,23 +38,23 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
         lock cell (fun () ->
             if revision > cell.Value then
                 cell.Value <- revision
-                raised[group].Add(struct (Stopwatch.GetTimestamp(), revision)))
+                floorHistory[group].Add(struct (Stopwatch.GetTimestamp(), revision)))
 
     /// The newest revision that any client had seen before a given time.
-    let floorBefore group (moment: int64) =
+    let floorBefore group (timestamp: int64) =
         lock floors[group] (fun () ->
-            let found = raised[group].FindLastIndex(fun (struct (at, _)) -> at < moment)
+            let found = floorHistory[group].FindLastIndex(fun (struct (at, _)) -> at < timestamp)
 
             if found < 0 then
                 0L
             else
-                let struct (_, revision) = raised[group][found]
+                let struct (_, revision) = floorHistory[group][found]
                 revision)
 
-    let told (outcome: ProposalOutcome) =
+    let classify (outcome: ProposalOutcome) =
         match outcome.Result, outcome.Failure with
         | null, GroupFailure.Unknown -> Unknown
-        | null, _ -> Nothing
+        | null, _ -> NotWritten
         | result, _ -> Revision result.Revision
 
     let write (group: ITableGroup) (key: string) (token: CancellationToken) =
@@ -62,19 +62,20 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
             let before = floor group.GroupId
             writes[struct (group.GroupId, key)] <- Unknown
             let! outcome = group.ProposeAsync(PutCommand(bytes key, bytes key, false), token).AsTask()
-            let answer = told outcome
+            let answer = classify outcome
             writes[struct (group.GroupId, key)] <- answer
 
             match answer with
             | Revision revision ->
                 if revision <= before then
-                    checks.Violated $"group {group.GroupId}: {key} got revision {revision}, and {before} had been shown before it began"
+                    checks.RecordViolation
+                        $"group {group.GroupId}: {key} got revision {revision}, and {before} had been shown before it began"
 
                 raiseFloor group.GroupId revision
             | _ -> ()
         }
 
-    let look (group: ITableGroup) (token: CancellationToken) =
+    let read (group: ITableGroup) (token: CancellationToken) =
         task {
             let before = floor group.GroupId
             let! outcome = group.ReadBarrierAsync(token).AsTask()
@@ -83,7 +84,7 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
                 let revision = group.Reader.Revision
 
                 if revision < before then
-                    checks.Violated
+                    checks.RecordViolation
                         $"group {group.GroupId}: a linearizable read saw revision {revision}, and {before} had been shown before it began"
 
                 raiseFloor group.GroupId revision
@@ -91,20 +92,20 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
         }
 
     /// A node that says when it certainly led has everything that was committed before.
-    let ask (group: ITableGroup) (token: CancellationToken) =
+    let checkQuorumContact (group: ITableGroup) (token: CancellationToken) =
         task {
             try
-                let! led = group.LastQuorumContactAsync(token).AsTask()
+                let! led = group.GetLastQuorumContactAsync(token).AsTask()
 
                 if led.HasValue then
                     let revision = group.Reader.Revision
-                    let least = floorBefore group.GroupId led.Value
+                    let minRevision = floorBefore group.GroupId led.Value
 
-                    if revision < least then
-                        checks.Violated
-                            $"group {group.GroupId}: a leader at revision {revision} says that it has everything from before a moment at which {least} had been shown"
+                    if revision < minRevision then
+                        checks.RecordViolation
+                            $"group {group.GroupId}: a leader at revision {revision} says that it has everything from before a moment at which {minRevision} had been shown"
 
-                    Interlocked.Increment &moments |> ignore
+                    Interlocked.Increment &contactChecks |> ignore
             with
             | :? OperationCanceledException
             | :? TableClosedException -> ()
@@ -116,14 +117,14 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
 
             match random.Next 9 with
             | 0
-            | 1 -> do! look group limit.Token
+            | 1 -> do! read group limit.Token
             | 2
-            | 3 -> do! ask group limit.Token
+            | 3 -> do! checkQuorumContact group limit.Token
             | _ -> do! write group key limit.Token
         }
 
     /// One client: a request after the other, to any node that is up.
-    member _.Client(number: int, stop: CancellationToken) =
+    member _.RunClient(number: int, stop: CancellationToken) =
         let random = Random(seed * 131 + number)
 
         task {
@@ -143,7 +144,7 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
     /// The table as a node shows it, against what the clients were told. The node has everything applied; of what is under way only writes
     /// of an unknown fate are left.
     member _.Compare(node: int64, group: int64, reader: ITableReader) =
-        let expect holds what = if not holds then checks.Violated $"group {group} on node {node}: {what}"
+        let expect condition what = if not condition then checks.RecordViolation $"group {group} on node {node}: {what}"
         use view = reader.OpenView()
         let seen = Dictionary<int64, string>()
         let mutable possible = 0L
@@ -159,10 +160,10 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
                     expect found $"the acknowledged write {key} is lost"
 
                     if found then expect (header.ModRevision = revision) $"{key} has revision {header.ModRevision}, not {revision}"
-                | Nothing -> expect (not found) $"{key} was refused as if nothing had happened, and it is there"
+                | NotWritten -> expect (not found) $"{key} was refused as if nothing had happened, and it is there"
                 | Unknown -> ()
 
-                if pair.Value <> Nothing then possible <- possible + 1L
+                if pair.Value <> NotWritten then possible <- possible + 1L
 
                 if found then expect (seen.TryAdd(header.ModRevision, key)) $"two writes have revision {header.ModRevision}"
 
@@ -170,10 +171,10 @@ type Workload(site: Site, groups: int64 list, checks: SafetyChecks, seed: int) =
         expect (int64 seen.Count = view.Revision) $"{seen.Count} writes up to revision {view.Revision}"
 
     member _.Counts =
-        let count told = writes.Values |> Seq.filter told |> Seq.length
+        let count predicate = writes.Values |> Seq.filter predicate |> Seq.length
 
         { Acknowledged = count _.IsRevision
-          Refused = count _.IsNothing
+          Refused = count _.IsNotWritten
           Unknown = count _.IsUnknown
           Reads = Volatile.Read &reads
-          Moments = Volatile.Read &moments }
+          Moments = Volatile.Read &contactChecks }

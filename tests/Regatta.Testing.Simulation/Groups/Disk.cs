@@ -20,7 +20,7 @@ internal sealed class Disk
     /// <summary>By group id.</summary>
     public SortedDictionary<long, TableDamage> Damage { get; } = [];
 
-    public Dictionary<ReplacedState, MemoryState> Quarantined { get; } = [];
+    public Dictionary<ReplacedCopy, MemoryState> Quarantined { get; } = [];
 
     /// <summary>How much later than usual the node applies what is committed.</summary>
     public TimeSpan ApplyDelay { get; set; }
@@ -35,5 +35,5 @@ internal sealed class Disk
     public bool IsCopy { get; set; }
 
     public void Quarantine(long groupId, MemoryState state, ReplacedHistory history) =>
-        Quarantined.Add(new ReplacedState(groupId, $"quarantine/{groupId}", $"{Quarantined.Count}", history), state);
+        Quarantined.Add(new ReplacedCopy(groupId, $"quarantine/{groupId}", $"{Quarantined.Count}", history), state);
 }

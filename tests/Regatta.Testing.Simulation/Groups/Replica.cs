@@ -8,10 +8,10 @@ using Regatta.Testing.Tables;
 namespace Regatta.Testing.Simulation.Groups;
 
 /// <summary>A node's state of one table: the real state machine over a store in memory.</summary>
-internal sealed class Replica : ICommandResults
+internal sealed class Replica : ICommandResultSink
 {
     private readonly SimulatedHost _host;
-    private TableMachine _machine;
+    private TableStateMachine _machine;
     private CommandResult? _result;
     private bool _isMaintenanceDue;
 
@@ -22,7 +22,7 @@ internal sealed class Replica : ICommandResults
             Store.State = stored.Flushed;
         else
             Flush();
-        _machine = new TableMachine(Store, host.SiteId);
+        _machine = new TableStateMachine(Store, host.SiteId);
     }
 
     public GroupSpec Spec { get; }
@@ -40,7 +40,7 @@ internal sealed class Replica : ICommandResults
         PurgedThrough = through;
     }
 
-    public ExactView OpenView() => new(((ITableReader)Store).OpenView(), Applied.Chain);
+    public ViewWithChainHash OpenView() => new(((ITableReader)Store).OpenView(), Applied.Chain);
 
     public void Flush() => _host.Disk.Tables[Spec.GroupId] = new StoredTable(Store.State, Store.State);
 
@@ -65,20 +65,20 @@ internal sealed class Replica : ICommandResults
     {
         PurgedThrough = null;
         Store.Replace(state, endsViews);
-        _machine = new TableMachine(Store, _host.SiteId);
+        _machine = new TableStateMachine(Store, _host.SiteId);
         Flush();
     }
 
-    void ICommandResults.Set(int position, CommandResult result) => _result = result;
+    void ICommandResultSink.Set(int position, CommandResult result) => _result = result;
 
     private void Install(InstallCommand install, long index, long term)
     {
         MemoryTableStore next = new(Spec.Incarnation);
         MemoryState state = install.IsErasure
             ? next.State.At(next.State.Position with { Compacted = Applied.Revision })
-            : _host.Snapshots[install.Files];
+            : _host.Snapshots[install.FilesHash];
         next.State = state.At(state.Position with { Index = index, Term = term, IsRetiring = false });
-        ReplacedHistory? surplus = ReplacedHistory.GivenUp(Spec.Name, Store, next, _host.Machine.GetUtcNow());
+        ReplacedHistory? surplus = ReplacedHistory.FindLostRevisions(Spec.Name, Store, next, _host.Machine.GetUtcNow());
         if (surplus is not null)
             _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);
         _host.Disk.Damage.Remove(Spec.GroupId);
@@ -97,12 +97,12 @@ internal sealed class Replica : ICommandResults
         _isMaintenanceDue = false;
         if (Store.IsClosed)
             return;
-        long? pinned = _host.Pins.Oldest(Spec.GroupId);
+        long? pinned = _host.Pins.GetOldestRevision(Spec.GroupId);
         if (_host.Options.Changelog.Revisions is { } kept)
             Store.CompactChangelog(kept, pinned ?? long.MaxValue);
         if (pinned is not null)
             ScheduleMaintenance();
-        if (Spec.FlushesAtOnce || _host.Scheduler.Random.Next(4) == 0)
+        if (Spec.FlushesEagerly || _host.Scheduler.Random.Next(4) == 0)
             Flush();
     }
 }

@@ -18,9 +18,9 @@ internal sealed class SimulatedGroup : ITableGroup
     private const string NoLeader = "The table has no leader that this node can reach; nothing was written, try again.";
 
     private readonly SimulatedHost _host;
-    private readonly Signal _changed = new();
+    private readonly WakeAllSignal _changed = new();
     private readonly Dictionary<LogEntry, TaskCompletionSource<ProposalOutcome>> _proposals = [];
-    private readonly Dictionary<TaskCompletionSource<ExactView?>, long> _views = [];
+    private readonly Dictionary<TaskCompletionSource<ViewWithChainHash?>, long> _views = [];
     private long _commit;
     private long? _silentSince;
     private bool _isApplying;
@@ -33,8 +33,8 @@ internal sealed class SimulatedGroup : ITableGroup
         // A single node knows that its whole log is committed.
         if (host.Nodes.Length == 1)
             ApplyUpTo(log.Commit);
-        else if (host.Disk.Tables[GroupId].Logged.Position.Index > 0 && !replica.Spec.IsServedUncompared)
-            Withheld = Uncompared;
+        else if (host.Disk.Tables[GroupId].Logged.Position.Index > 0 && !replica.Spec.ServesBeforeHistoryCheck)
+            UnavailableReason = Uncompared;
     }
 
     public Replica Replica { get; }
@@ -51,14 +51,14 @@ internal sealed class SimulatedGroup : ITableGroup
 
     public string? Fault => null;
 
-    public string? Withheld { get; private set; }
+    public string? UnavailableReason { get; private set; }
 
     /// <summary>The virtual time since which it has waited for its hung files; null: it does not wait.</summary>
     public TimeSpan? StalledSince { get; private set; }
 
     public GroupStatus Status => new(
-        GroupId, LeaderNodeId, Term, 1, _commit, _commit, Replica.Applied, 0, 0, 0, Reader.ReadChain(0).Oldest,
-        _isStopped ? Stopped : Withheld);
+        GroupId, LeaderNodeId, Term, 1, _commit, _commit, Replica.Applied, 0, 0, 0, Reader.ReadChainHash(0).OldestRevision,
+        _isStopped ? Stopped : UnavailableReason);
 
     private bool Leads => LeaderNodeId == _host.NodeId;
 
@@ -100,7 +100,7 @@ internal sealed class SimulatedGroup : ITableGroup
         if (await AwaitLeaderAsync(() => HasContact || Leads || (_host.IsHung && LeaderNodeId != 0), cancellationToken)
             is { Succeeded: false } failed)
             return ProposalOutcome.Failed(failed.Failure, failed.Reason!);
-        if (_host.DiskRefusal(GroupId, command) is { } refusal)
+        if (_host.GetDiskRefusal(GroupId, command) is { } refusal)
             return ProposalOutcome.Failed(GroupFailure.DiskFull, refusal);
         EntryWriter writer = new();
         writer.Append(command);
@@ -121,7 +121,7 @@ internal sealed class SimulatedGroup : ITableGroup
             cancellationToken);
     }
 
-    public async ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken)
+    public async ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken)
     {
         if (!Leads || !HasContact)
             return null;
@@ -139,17 +139,17 @@ internal sealed class SimulatedGroup : ITableGroup
 
     public async Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken)
     {
-        while (Reader.Compacted < revision)
+        while (Reader.CompactRevision < revision)
             await NextChangeAsync(cancellationToken);
     }
 
-    public async ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken)
+    public async ValueTask<ViewWithChainHash?> OpenViewAsync(long revision, CancellationToken cancellationToken)
     {
         if (_isStopped)
             throw new TableClosedException(Stopped);
         if (Reader.Revision >= revision)
             return Reader.Revision == revision ? Replica.OpenView() : null;
-        TaskCompletionSource<ExactView?> view = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        TaskCompletionSource<ViewWithChainHash?> view = new(TaskCreationOptions.RunContinuationsAsynchronously);
         _views.Add(view, revision);
         return await view.Task.WaitAsync(cancellationToken);
     }
@@ -177,13 +177,13 @@ internal sealed class SimulatedGroup : ITableGroup
     {
         Replica.Replace(snapshot, endsViews: false);
         FailProposals(before: long.MaxValue);
-        foreach ((TaskCompletionSource<ExactView?> view, long revision) in _views)
+        foreach ((TaskCompletionSource<ViewWithChainHash?> view, long revision) in _views)
         {
             if (revision <= Reader.Revision && _views.Remove(view))
                 view.SetResult(revision == Reader.Revision ? Replica.OpenView() : null);
         }
         if (!isCompared && _host.Nodes.Length > 1)
-            Withheld = Uncompared;
+            UnavailableReason = Uncompared;
         Follow(0, Term);
         if (Log.Leader == this)
             Log.ElectAnother();
@@ -206,7 +206,7 @@ internal sealed class SimulatedGroup : ITableGroup
         (_isStopped, LeaderNodeId) = (true, 0);
         Replica.Store.Close();
         FailProposals(before: long.MaxValue);
-        foreach (TaskCompletionSource<ExactView?> view in _views.Keys)
+        foreach (TaskCompletionSource<ViewWithChainHash?> view in _views.Keys)
             view.TrySetException(new TableClosedException(Stopped));
         _changed.Raise();
         Log.Members.Remove(this);
@@ -222,7 +222,7 @@ internal sealed class SimulatedGroup : ITableGroup
     {
         if (!_isStopped && !isDone())
         {
-            using TimeLimit limit = new(_host.Options.Groups.LeaderTimeout, _host.Machine, cancellationToken);
+            using TimeLimit limit = new(_host.Options.Groups.LeaderWaitTimeout, _host.Machine, cancellationToken);
             while (!_isStopped && !isDone() && !limit.Token.IsCancellationRequested)
                 await _changed.Next.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -265,14 +265,14 @@ internal sealed class SimulatedGroup : ITableGroup
             LogEntry entry = Log[Replica.Applied.Index + 1];
             CommandResult? result = Replica.Apply(entry, _proposals.Remove(entry, out TaskCompletionSource<ProposalOutcome>? proposer));
             proposer?.TrySetResult(ProposalOutcome.Applied(result!));
-            foreach ((TaskCompletionSource<ExactView?> view, long revision) in _views)
+            foreach ((TaskCompletionSource<ViewWithChainHash?> view, long revision) in _views)
             {
                 if (revision <= Reader.Revision && _views.Remove(view))
                     view.SetResult(Replica.OpenView());
             }
         }
         FailProposals(before: Replica.Applied.Term);
-        Withheld = null;
+        UnavailableReason = null;
         _changed.Raise();
     }
 

@@ -8,22 +8,22 @@ internal sealed partial class SimulatedHost : IGroupPurges
 {
     public IGroupPurges Purges => this;
 
-    public IEnumerable<string> Quarantined => Replaced.Select(static one => one.Directory).Distinct();
+    public IEnumerable<string> QuarantinePaths => ReplacedCopies.Select(static one => one.Directory).Distinct();
 
-    public long? PurgedThrough(long groupId) => _groups.GetValueOrDefault(groupId)?.Replica.PurgedThrough;
+    public long? GetPurgedRevision(long groupId) => _groups.GetValueOrDefault(groupId)?.Replica.PurgedThrough;
 
-    public bool IsGone(long groupId) => !Disk.Tables.ContainsKey(groupId);
+    public bool IsPurged(long groupId) => !Disk.Tables.ContainsKey(groupId);
 
-    public IEnumerable<string> OtherStates(long groupId) => [];
+    public IEnumerable<string> ListExtraCopies(long groupId) => [];
 
-    public Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken)
+    public Task<string?> PurgeAsync(long groupId, long throughRevision, CancellationToken cancellationToken)
     {
         if (_stopped.IsCancellationRequested || !_groups.TryGetValue(groupId, out SimulatedGroup? group))
             throw new TableClosedException($"Group {groupId} does not run.");
-        group.Replica.Purge(through);
+        group.Replica.Purge(throughRevision);
         return Task.FromResult<string?>(null);
     }
 
-    public Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deleted, CancellationToken cancellationToken) =>
+    public Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deletedGroups, CancellationToken cancellationToken) =>
         Task.FromResult<string?>(null);
 }

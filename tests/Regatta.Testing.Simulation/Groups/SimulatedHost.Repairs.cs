@@ -19,9 +19,9 @@ internal sealed partial class SimulatedHost : IGroupRepairs
 
     public IGroupRepairs Repairs => this;
 
-    public IReadOnlyList<GroupSpec> Damaged => [.. _specs.Values.Where(spec => Disk.Damage.ContainsKey(spec.GroupId))];
+    public IReadOnlyList<GroupSpec> DamagedGroups => [.. _specs.Values.Where(spec => Disk.Damage.ContainsKey(spec.GroupId))];
 
-    public string? DamageOf(long groupId) =>
+    public string? GetDamage(long groupId) =>
         _specs.ContainsKey(groupId) && Disk.Damage.ContainsKey(groupId) ? $"tables/{groupId}: block checksum mismatch." : null;
 
     public void OnDamage() => machine.After(TimeSpan.Zero, () => DamageFound?.Invoke());
@@ -38,11 +38,11 @@ internal sealed partial class SimulatedHost : IGroupRepairs
             await TryAsync($"node {peer}", spec => FromPeerAsync(spec, group, peer, mayLag: true, cancellationToken));
         if (Nodes.Length == 1 && upstream is not null)
             await TryAsync("the upstream site", spec => FromUpstreamAsync(spec, group, upstream, cancellationToken));
-        return DamageOf(groupId) is null ? null : string.Join("; ", obstacles.Distinct().DefaultIfEmpty("this site has no other copy"));
+        return GetDamage(groupId) is null ? null : string.Join("; ", obstacles.Distinct().DefaultIfEmpty("this site has no other copy"));
 
         async Task TryAsync(string source, Func<GroupSpec, Task> attempt)
         {
-            if (DamageOf(groupId) is null)
+            if (GetDamage(groupId) is null)
                 return;
             try
             {
@@ -64,14 +64,14 @@ internal sealed partial class SimulatedHost : IGroupRepairs
 
     private static bool Contains(MemoryState snapshot, AppliedState own)
     {
-        bool? contains = own.Revision == 0 ? true : RepairRules.Contains(Open(snapshot), own);
+        bool? contains = own.Revision == 0 ? true : RepairRules.SnapshotContainsState(Open(snapshot), own);
         return contains == false ? throw new IOException(OtherHistory) : contains == true;
     }
 
     private MemoryState CopyOf(long groupId) => _groups.GetValueOrDefault(groupId)?.Replica.Store.State ?? Disk.Tables[groupId].Flushed;
 
     private MemoryState CheckpointOf(long groupId) =>
-        _groups.ContainsKey(groupId) && DamageOf(groupId) is { } damage ? throw new StorageCorruptionException(damage) : StateOf(groupId);
+        _groups.ContainsKey(groupId) && GetDamage(groupId) is { } damage ? throw new StorageCorruptionException(damage) : StateOf(groupId);
 
     private async Task FromPeerAsync(GroupSpec spec, SimulatedGroup? group, long peer, bool mayLag, CancellationToken token)
     {
@@ -96,8 +96,8 @@ internal sealed partial class SimulatedHost : IGroupRepairs
     private async Task FromUpstreamAsync(GroupSpec spec, SimulatedGroup? group, RepairUpstream upstream, CancellationToken token)
     {
         AppliedState known = CopyOf(spec.GroupId).Position;
-        var files = upstream.Files(known.Epoch);
-        long min = await upstream.Confirm(known, token) ?? throw new IOException(OtherHistory);
+        var files = upstream.Connect(known.Epoch);
+        long min = await upstream.VerifyHistory(known, token) ?? throw new IOException(OtherHistory);
         await Snapshots.FetchAsync(files, min, machine, token);
         group?.SuspendApplying(true);
         AppliedState own = CopyOf(spec.GroupId).Position;
@@ -106,18 +106,18 @@ internal sealed partial class SimulatedHost : IGroupRepairs
         {
             Index = state.Index + 1,
             Term = entry.Term,
-            Revision = new EntryReader(entry.Payload).RevisionAfter(state.Incarnation, state.Revision),
+            Revision = new EntryReader(entry.Payload).GetMaxRevisionAfter(state.Incarnation, state.Revision),
         });
         MemoryState snapshot = await Snapshots.FetchAsync(files, Math.Max(min, last.Revision), machine, token);
         AppliedState state = snapshot.Position;
         if (state.Incarnation != spec.Incarnation)
             throw new InvalidDataException($"The snapshot is of the incarnation {state.Incarnation}.");
         bool isContained = Contains(snapshot, own) && last.Revision == own.Revision;
-        if (!isContained && unflushed.Any(entry => UnflushedLog.Contradicts(new EntryReader(entry.Payload), last, Open(snapshot))))
+        if (!isContained && unflushed.Any(entry => UnflushedLog.HasConflict(new EntryReader(entry.Payload), last, Open(snapshot))))
             throw new IOException(OtherHistory);
         if (!isContained && state.Epoch != last.Epoch && group is not null)
             throw new IOException("the table must first follow the new leader site");
-        if (await upstream.Confirm(state, token) is not { } valid || valid > state.Revision)
+        if (await upstream.VerifyHistory(state, token) is not { } valid || valid > state.Revision)
             throw new IOException("it has aborted a release or changed its history during the transfer");
         MemoryState rebased = snapshot.At(state with { Index = last.Index, Term = last.Term, IsRetiring = false });
         await InstallAsync(spec, own, rebased, isContained, token);
@@ -127,7 +127,7 @@ internal sealed partial class SimulatedHost : IGroupRepairs
     {
         TimeSpan decided = Scheduler.Now;
         await UseDiskAsync(token);
-        if (DamageOf(spec.GroupId) is null || CopyOf(spec.GroupId).Position != own)
+        if (GetDamage(spec.GroupId) is null || CopyOf(spec.GroupId).Position != own)
             throw new IOException("the table has changed during the repair");
         if (!isContained)
             Disk.Quarantine(spec.GroupId, CopyOf(spec.GroupId), new(spec.Name, 1, 0, 0, machine.GetUtcNow()));

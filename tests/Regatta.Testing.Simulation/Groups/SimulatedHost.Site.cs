@@ -5,7 +5,7 @@ using Regatta.Tables.Site;
 namespace Regatta.Testing.Simulation.Groups;
 
 // The other nodes of the site. They never change: that is Raft's work.
-internal sealed partial class SimulatedHost : ISiteLink, ISiteMembership
+internal sealed partial class SimulatedHost : ISitePeerRpc, ISiteMembership
 {
     private static readonly Task<string?> Fixed = Task.FromResult<string?>("a simulated site keeps its first nodes");
 
@@ -16,27 +16,27 @@ internal sealed partial class SimulatedHost : ISiteLink, ISiteMembership
 
     public ImmutableArray<long> Nodes { get; } = [.. cluster.Disks.Keys];
 
-    public ImmutableArray<string> Unreachable =>
-        [.. Nodes.Where(node => !Reaches(node)).Select(node => $"node {node} at {AddressOf(node)} does not answer")];
+    public ImmutableArray<string> UnreachableNodeDescriptions =>
+        [.. Nodes.Where(node => !Reaches(node)).Select(node => $"node {node} at {GetAddress(node)} does not answer")];
 
-    public Func<long?> LastGroup { get; set; } = static () => null;
+    public Func<long?> GetLastGroupId { get; set; } = static () => null;
 
     public bool IsRemoved => false;
 
-    public Task Dismissed => Failure;
+    public Task Decommissioned => FatalFailure;
 
     ImmutableArray<MemberNode> ISiteMembership.Nodes =>
-        [.. Nodes.Select(node => new MemberNode(node, AddressOf(node), MemberState.Member, _groups.Count, _groups.Count, Reaches(node)))];
+        [.. Nodes.Select(node => new MemberNode(node, GetAddress(node), MemberState.Member, _groups.Count, _groups.Count, Reaches(node)))];
 
     public Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken) => Fixed;
 
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) => Fixed;
 
-    public string AddressOf(long nodeId) => options.Site?.Members.GetValueOrDefault(nodeId) ?? "";
+    public string GetAddress(long nodeId) => options.Site?.Members.GetValueOrDefault(nodeId) ?? "";
 
-    public void AnswerBy(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> answer) => _answer = answer;
+    public void SetHandler(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> handler) => _answer = handler;
 
-    public Task<ReadOnlyMemory<byte>> AskAsync(long nodeId, ReadOnlyMemory<byte> question, CancellationToken cancellationToken)
+    public Task<ReadOnlyMemory<byte>> CallAsync(long nodeId, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         if (nodeId == NodeId || cluster.Hosts.GetValueOrDefault(nodeId) is not { _answer: { } answer } peer)
             return Task.FromException<ReadOnlyMemory<byte>>(new IOException($"Node {nodeId} is not reachable, or is starting."));
@@ -48,7 +48,7 @@ internal sealed partial class SimulatedHost : ISiteLink, ISiteMembership
         {
             try
             {
-                ReadOnlyMemory<byte> bytes = await answer(question, peer._stopped.Token);
+                ReadOnlyMemory<byte> bytes = await answer(request, peer._stopped.Token);
                 Send(this, () => reply.SetResult(bytes));
             }
             catch (Exception e)

@@ -45,32 +45,34 @@ internal sealed partial class SimulatedHost(
     /// <summary>The consensus loop hangs with the disk. The node's connections and its other threads still work.</summary>
     public bool IsHung => Disk.HungSince is not null;
 
-    public ISiteLink Site => this;
+    public ISitePeerRpc Site => this;
 
     public ISiteMembership Membership => this;
 
     public ChangelogPins Pins { get; } = new(machine);
 
-    public IReadOnlyCollection<long> OnDisk => [.. Disk.Tables.Keys];
+    public IReadOnlyCollection<long> GroupsOnDisk => [.. Disk.Tables.Keys];
 
-    public Task<string> Failure { get; } = new TaskCompletionSource<string>().Task;
+    public Task<string> FatalFailure { get; } = new TaskCompletionSource<string>().Task;
 
-    public IReadOnlyList<NodeDisk> Disks =>
-        [.. Nodes.Select(node => DiskShortage is null ? new NodeDisk(node, DiskLevel.Normal, 1L << 40) : new(node, DiskLevel.Full, 0))];
+    public IReadOnlyList<NodeDiskStatus> Disks =>
+        [.. Nodes.Select(
+            node => DiskShortage is null ? new NodeDiskStatus(node, DiskLevel.Normal, 1L << 40) : new(node, DiskLevel.Full, 0))];
 
     public string? DiskShortage => cluster.DiskSpace == DiskSpace.Enough ? null : "all disks of the site are full";
 
-    public TimeSpan LogBusyTime => (Scheduler.Now - Disk.HungSince) ?? TimeSpan.Zero;
+    public TimeSpan CurrentLogPassDuration => (Scheduler.Now - Disk.HungSince) ?? TimeSpan.Zero;
 
     public bool IsLogSlow => false;
 
-    public IReadOnlyList<ReplacedState> Replaced => [.. Disk.Quarantined.Keys];
+    public IReadOnlyList<ReplacedCopy> ReplacedCopies => [.. Disk.Quarantined.Keys];
 
-    public TimeSpan ApplyBusyTime(long groupId) => (Scheduler.Now - _groups.GetValueOrDefault(groupId)?.StalledSince) ?? TimeSpan.Zero;
+    public TimeSpan GetCurrentApplyDuration(long groupId) =>
+        (Scheduler.Now - _groups.GetValueOrDefault(groupId)?.StalledSince) ?? TimeSpan.Zero;
 
     public void OnLeaderChanged(long groupId) => LeaderChanged?.Invoke(groupId);
 
-    public IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table)
+    public IDisposable OpenReplacedCopy(ReplacedCopy replaced, out ITableReader table)
     {
         MemoryState state = Disk.Quarantined[replaced];
         table = new MemoryTableStore(state.Position.Incarnation) { State = state };
@@ -83,7 +85,7 @@ internal sealed partial class SimulatedHost(
         if (_groups.TryGetValue(spec.GroupId, out SimulatedGroup? running))
             return running;
         _specs[spec.GroupId] = spec;
-        if (DamageOf(spec.GroupId) is { } damage && Disk.Damage[spec.GroupId] == TableDamage.Closed)
+        if (GetDamage(spec.GroupId) is { } damage && Disk.Damage[spec.GroupId] == TableDamage.Closed)
             throw new InvalidDataException(damage, new StorageCorruptionException(damage));
         Replica replica = new(this, spec);
         if (!cluster.Logs.TryGetValue(spec.GroupId, out SharedLog? log))
@@ -95,11 +97,11 @@ internal sealed partial class SimulatedHost(
         return group;
     }
 
-    public bool HasUsableState(long groupId, bool withWholeLog) =>
+    public bool CanServeLocalCopy(long groupId, bool requireFlushedLog) =>
         !_isCopy && Disk.Tables.GetValueOrDefault(groupId) is { Flushed.Position.Revision: > 0 and var flushed, HasGoneBack: false } table
-        && (!withWholeLog || table.Logged.Position.Revision == flushed);
+        && (!requireFlushedLog || table.Logged.Position.Revision == flushed);
 
-    public bool MustFetch(long groupId) => false;
+    public bool MustFetchBeforeStart(long groupId) => false;
 
     public bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group) =>
         (group = _groups.GetValueOrDefault(groupId)) is not null;
@@ -121,25 +123,26 @@ internal sealed partial class SimulatedHost(
         return $"quarantine/{groupId}";
     }
 
-    public string? DiskRefusal(long groupId, TableCommand command) =>
-        DiskShortage is { } shortage && _groups.GetValueOrDefault(groupId)?.Replica.Spec.WorstDiskLevel(command, 0) < DiskLevel.Full
+    public string? GetDiskRefusal(long groupId, TableCommand command) =>
+        DiskShortage is { } shortage
+            && _groups.GetValueOrDefault(groupId)?.Replica.Spec.GetWorstAllowedDiskLevel(command, 0) < DiskLevel.Full
             ? $"Disk space is short: {shortage}; nothing was written."
             : null;
 
-    public Task<InstallCommand> StageSmallerAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken) =>
-        StageAsync(groupId, remote, leastRevision, copied: null, cancellationToken);
+    public Task<InstallCommand> StageCompactedAsync(
+        long groupId, RemoteSiteCall remote, long minRevision, CancellationToken cancellationToken) =>
+        StageRemoteSnapshotAsync(groupId, remote, minRevision, sourceTable: null, cancellationToken);
 
-    public async Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
+    public async Task<InstallCommand> StageRemoteSnapshotAsync(
+        long groupId, RemoteSiteCall remote, long minRevision, Incarnation? sourceTable, CancellationToken cancellationToken)
     {
         ThrowUnlessSnapshotFits(_groups.GetValueOrDefault(groupId)?.Replica.Spec);
-        MemoryState fetched = await Snapshots.FetchAsync(remote, leastRevision, machine, cancellationToken);
+        MemoryState fetched = await Snapshots.FetchAsync(remote, minRevision, machine, cancellationToken);
         await UseDiskAsync(cancellationToken);
         AppliedState own = StateOf(groupId).Position;
-        if (fetched.Position.Incarnation != (copied ?? own.Incarnation))
+        if (fetched.Position.Incarnation != (sourceTable ?? own.Incarnation))
             throw new InvalidDataException($"The snapshot is of the incarnation {fetched.Position.Incarnation}.");
-        if (copied is not null)
+        if (sourceTable is not null)
             return Snapshots.Stage(fetched.At(fetched.Position with { Incarnation = own.Incarnation, Epoch = default }));
         return (fetched.Position.Epoch, fetched.Position.Revision).CompareTo((own.Epoch, own.Revision)) > 0
             ? Snapshots.Stage(fetched)
@@ -148,8 +151,8 @@ internal sealed partial class SimulatedHost(
                 $"The snapshot is at revision {fetched.Position.Revision}, but the table is already at {own.Revision}.");
     }
 
-    public async Task<ITableFiles> BuildAsync(
-        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
+    public async Task<ISnapshotFileSet> BuildSnapshotAsync(
+        Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
         CancellationToken cancellationToken)
     {
         MemoryTableStore built = new(incarnation);
@@ -159,21 +162,21 @@ internal sealed partial class SimulatedHost(
         {
             batch.Put(key.Span, header, value.Span);
             if (header.Lease != 0)
-                batch.SetLease(header.Lease, ttl, granted: 1);
+                batch.SetLease(header.Lease, ttl, grantIndex: 1);
         }
         store.Write(batch, new AppliedState(1, 0, revision, incarnation, new((ulong)Scheduler.Random.NextInt64())) { Epoch = epoch });
         built.CompactChangelog(0);
         return Snapshots.FilesOf(built.State);
     }
 
-    public async Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
+    public async Task<ISnapshotFileSet> CheckpointTableAsync(long groupId, long minRevision, CancellationToken cancellationToken)
     {
         await UseDiskAsync(cancellationToken);
         return Snapshots.FilesOf(CheckpointOf(groupId));
     }
 
-    public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
-        Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    public async ValueTask<ReadOnlyMemory<byte>> ServeSnapshotAsync(
+        Guid clientId, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         await UseDiskAsync(cancellationToken);
         MemoryState state = (PeerMethod)call == PeerMethod.SnapshotOpen ? CheckpointOf(groupId) : StateOf(groupId);

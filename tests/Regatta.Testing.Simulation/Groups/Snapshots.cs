@@ -16,7 +16,7 @@ internal sealed class Snapshots
 
     public MemoryState this[UInt128 number] => _states[(int)number];
 
-    public ITableFiles FilesOf(MemoryState state) => Files(Add(state));
+    public ISnapshotFileSet FilesOf(MemoryState state) => Files(Add(state));
 
     public InstallCommand Stage(MemoryState state) =>
         new(state.Position.Incarnation, state.Position.Revision, state.Position.Chain, (UInt128)Add(state))
@@ -26,7 +26,7 @@ internal sealed class Snapshots
 
     public async Task<MemoryState> FetchAsync(RemoteSiteCall remote, long leastRevision, TimeProvider time, CancellationToken token)
     {
-        SnapshotCalls calls = new(new RemoteSitePeer(remote), group: 0, new SnapshotFetchOptions(), time);
+        SnapshotRpcClient calls = new(new RemoteSitePeer(remote), group: 0, new SnapshotFetchOptions(), time);
         SnapshotManifest manifest = (await calls.OpenAsync(new SnapshotOpenRequest(0, leastRevision), token)).Manifest
             ?? throw new SnapshotUnavailableException(SnapshotRefusal.Behind, $"The other node has not reached revision {leastRevision}.");
         ReadOnlyMemory<byte>? file = await calls.ReadAsync(manifest.Id, [new SnapshotChunk(0, 0, sizeof(int))], token).SingleAsync(token);
@@ -41,7 +41,7 @@ internal sealed class Snapshots
             (PeerMethod)call == PeerMethod.SnapshotRead
                 ? BitConverter.ToInt32(SnapshotReadRequest.Decode(request.Span).Id.ToByteArray())
                 : Add(state));
-        return await new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync(call, request, CancellationToken.None);
+        return await new ExternalSnapshotServer(files.Manifest, files.ReadAsync).HandleAsync(call, request, CancellationToken.None);
     }
 
     private int Add(MemoryState state)
@@ -52,7 +52,7 @@ internal sealed class Snapshots
 
     private SingleFile Files(int number) => new(BitConverter.GetBytes(number), _states[number].Position);
 
-    private sealed class SingleFile(byte[] content, AppliedState position) : ITableFiles
+    private sealed class SingleFile(byte[] content, AppliedState position) : ISnapshotFileSet
     {
         public SnapshotManifest Manifest { get; } = new(
             new Guid([.. content, .. new byte[12]]),

@@ -38,7 +38,7 @@ internal sealed class AcceptedConnection(Listener port, Connection client, ITlsC
             string value = header.IsBinary ? Convert.ToBase64String(header.ValueBytes) : header.Value;
             http.Request.Headers[header.Key] = StringValues.Concat(http.Request.Headers[header.Key], value);
         }
-        http.Request.Headers[FormatVersionHeader.Name] = client.Settings.FormatVersion?.ToString(CultureInfo.InvariantCulture);
+        http.Request.Headers[FormatVersionHeaderHandler.HeaderName] = client.Settings.FormatVersion?.ToString(CultureInfo.InvariantCulture);
 
         ServerCall served = new(call, http, headers, timeout, Machine);
         requests.ForEach(served.Requests.Add);
@@ -69,7 +69,7 @@ internal sealed class AcceptedConnection(Listener port, Connection client, ITlsC
     {
         Task handled = Task.CompletedTask;
         Task HandleAsync(HttpContext _) => Task.WhenAny([handled = port.HandleAsync(call)]);
-        await CallMemory.Counting(port: null, HandleAsync, (_, why) => handled = Task.FromException(why))(http)
+        await CallMemoryTracker.WithTracking(port: null, HandleAsync, (_, why) => handled = Task.FromException(why))(http)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         // The node's guard lets no other exception through.
         RpcException? failure = (RpcException?)handled.Exception?.InnerException;

@@ -18,7 +18,7 @@ internal sealed class Connection
     private readonly Network _network;
     private readonly DnsEndPoint _endpoint;
     private readonly bool _usesTls;
-    private readonly ReadActivity _activity;
+    private readonly SocketReadCounter _activity;
     private readonly Pipe _toServer;
     private readonly Pipe _toClient;
     private readonly HashSet<ClientCall> _calls = [];
@@ -26,7 +26,7 @@ internal sealed class Connection
     private object? _silence;
     private bool _isClosed;
 
-    public Connection(Network network, Machine client, Uri address, ChannelSettings settings, ReadActivity activity)
+    public Connection(Network network, Machine client, Uri address, ChannelSettings settings, SocketReadCounter activity)
     {
         DnsEndPoint named = new(address.Host, address.Port);
         (_network, Client, Settings, _activity) = (network, client, settings, activity);
@@ -75,7 +75,7 @@ internal sealed class Connection
     {
         if (_isClosed)
             return;
-        _activity.Count();
+        _activity.RecordRead();
         arrive();
     });
 

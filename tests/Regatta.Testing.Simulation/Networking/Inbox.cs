@@ -10,7 +10,7 @@ namespace Regatta.Testing.Simulation.Networking;
 internal sealed class Inbox : DeserializationContext
 {
     private readonly Queue<byte[]> _messages = [];
-    private readonly Signal _changed = new();
+    private readonly WakeAllSignal _changed = new();
     private byte[] _current = [];
     private bool _isComplete;
 

@@ -22,7 +22,7 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
         ? !own.NeedsClientCertificate
         : client.Current.Authorities == own.Certificates.Current.Authorities);
 
-    public Listener With(Port port, Action<IServicePort> addServices)
+    public Listener With(PortCallPolicy port, Action<IGrpcServiceRegistry> addServices)
     {
         addServices(new Binder(sockets, port, _methods));
         return this;
@@ -61,8 +61,8 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
         return [.. _open];
     }
 
-    private sealed class Binder(Sockets sockets, Port port, Dictionary<string, Func<ServerCall, Task>> methods)
-        : ServiceBinderBase, IServicePort
+    private sealed class Binder(Sockets sockets, PortCallPolicy port, Dictionary<string, Func<ServerCall, Task>> methods)
+        : ServiceBinderBase, IGrpcServiceRegistry
     {
         public void Add(Action<ServiceBinderBase> bind) => bind(this);
 
@@ -87,15 +87,15 @@ internal sealed class Listener(Sockets sockets, ListenAddress address, TlsPort? 
 
         private static TIn Only<TIn, TOut>(Method<TIn, TOut> method, ServerCall call) => call.Requests.Take(method.RequestMarshaller);
 
-        private static GuardedReader<TIn> All<TIn, TOut>(Method<TIn, TOut> method, ServerCall call) =>
+        private static ErrorMappingStreamReader<TIn> All<TIn, TOut>(Method<TIn, TOut> method, ServerCall call) =>
             new(new ServerCall.Reader<TIn>(call, method.RequestMarshaller), call);
 
-        private static GuardedWriter<T> Replies<T>(ServerCall call) => new(new ServerCall.Writer<T>(call), call);
+        private static MemoryReservingStreamWriter<T> Replies<T>(ServerCall call) => new(new ServerCall.Writer<T>(call), call);
 
-        private void Add(IMethod method, Func<GuardedMethod, ServerCall, Task> serve)
+        private void Add(IMethod method, Func<RpcMethodMiddleware, ServerCall, Task> serve)
         {
-            GuardedMethod? guard = null;
-            methods.Add(method.FullName, call => serve(guard ??= port.Method(method), call));
+            RpcMethodMiddleware? guard = null;
+            methods.Add(method.FullName, call => serve(guard ??= port.CreateMiddleware(method), call));
         }
     }
 }

@@ -4,7 +4,7 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Testing.Simulation.Networking;
 
 /// <summary>Takes the place of gRPC's channel: connects on demand, and again after the connection has ended.</summary>
-internal sealed class SimulatedChannel(Sockets sockets, Uri address, ChannelSettings settings, ReadActivity activity)
+internal sealed class SimulatedChannel(Sockets sockets, Uri address, ChannelSettings settings, SocketReadCounter activity)
     : ChannelBase(address.Authority), IDisposable
 {
     private Connection? _connection;

@@ -16,7 +16,7 @@ internal sealed class Sockets(Network network, Machine machine)
     public CancellationToken Died => _died.Token;
 
     /// <inheritdoc cref="Protocol.Channels.OpenChannel"/>
-    public ChannelBase OpenChannel(Uri address, ChannelSettings settings, ReadActivity activity) =>
+    public ChannelBase OpenChannel(Uri address, ChannelSettings settings, SocketReadCounter activity) =>
         new SimulatedChannel(this, address, settings, activity);
 
     public void CloseAll() => _died.Cancel();

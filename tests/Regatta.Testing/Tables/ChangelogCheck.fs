@@ -7,7 +7,7 @@ open Expecto
 open Regatta
 open Regatta.Spec
 
-type private Logged = { Revision: int64; Record: byte array; Parts: byte array list }
+type private ChangelogEntry = { Revision: int64; Record: byte array; Parts: byte array list }
 
 let private byRevision changes =
     changes
@@ -17,7 +17,7 @@ let private byRevision changes =
         Expect.equal (List.map fst parts) [ 0 .. parts.Length - 1 ] $"parts of revision {revision}"
 
         let removed (part, record: byte array) =
-            part > 0 && Core.Changes.ChangeCodec.IsWanted(part, ReadOnlySpan record, Core.ChangeParts.RemovedKeys)
+            part > 0 && Core.Changes.ChangeCodec.MatchesFilter(part, ReadOnlySpan record, Core.ChangeParts.RemovedKeys)
 
         { Revision = revision
           Record = snd parts.Head
@@ -51,17 +51,17 @@ let private effects (written: Dictionary<Bytes, int64>) logged =
         match change with
         | :? Core.Changes.Change.Put as put ->
             let key = Translation.bytes put.Key
-            replace key put.Replaced
+            replace key put.PrevModRevision
             written[key] <- logged.Revision
             let header = Core.RecordHeader(put.CreateRevision, logged.Revision, put.Version)
             Effect.Put(key, Translation.entry header put.Value)
         | :? Core.Changes.Change.Delete as delete ->
-            let key = deleted delete.Key delete.Replaced
+            let key = deleted delete.Key delete.PrevModRevision
             Effect.Delete(KeyRange.single key, [ key ])
         | :? Core.Changes.Change.DeleteRange as delete ->
-            let keys = keysOf position |> List.map (fun removed -> deleted removed.Key removed.Replaced)
-            Expect.equal delete.Removed (int64 keys.Length) $"keys that revision {logged.Revision} says it removed"
-            Effect.Delete(Translation.rangeBack delete.Range, keys)
+            let keys = keysOf position |> List.map (fun removed -> deleted removed.Key removed.PrevModRevision)
+            Expect.equal delete.DeletedCount (int64 keys.Length) $"keys that revision {logged.Revision} says it removed"
+            Effect.Delete(Translation.toSpecRange delete.Range, keys)
         | other -> failtestf "revision %d logs a %s" logged.Revision (other.GetType().Name)
 
     record, record.Changes |> Seq.mapi effect |> List.ofSeq
@@ -84,11 +84,11 @@ let records (reader: Core.ITableReader) =
     |> List.map (fun logged -> logged.Revision, snd (effects written logged))
 
 /// The log's effects, applied as commands to an empty table, lead to the same data by the same chain.
-let private replayed (commands: Core.TableCommand list) =
+let private replay (commands: Core.TableCommand list) =
     let writer = Core.Codecs.EntryWriter()
     List.iter writer.Append commands
     let store = MemoryTableStore(Translation.incarnation Generate.incarnation)
-    Core.Apply.TableMachine(store, Guid.Empty).Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(1L, 1L, writer.ToPayload(), null) |])
+    Core.Apply.TableStateMachine(store, Guid.Empty).Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(1L, 1L, writer.ToPayload(), null) |])
     store :> Core.ITableStore
 
 /// Records of every revision, linked to one chain that ends in the store's, with the model's effects.
@@ -102,18 +102,22 @@ let verify (environment: ITableEnvironment) (model: State) content =
 
     for record in logged do
         let memory = ReadOnlyMemory record.Record
-        Expect.isTrue (Core.Changes.ChangeCodec.Continues(chain, record.Revision, memory)) $"revision {record.Revision} continues the chain"
+
+        Expect.isTrue
+            (Core.Changes.ChangeCodec.ContinuesChain(chain, record.Revision, memory))
+            $"revision {record.Revision} continues the chain"
+
         let change, actual = effects written record
         Expect.equal actual model.Changelog.Records[record.Revision] $"effects of revision {record.Revision}"
         chain <- change.Chain
-        let read = environment.Store.ReadChain record.Revision
-        Expect.equal read (Core.ChainRead(true, chain, 1L)) $"the chain hash that the store has of revision {record.Revision}"
+        let read = environment.Store.ReadChainHash record.Revision
+        Expect.equal read (Core.ChainHashLookup(true, chain, 1L)) $"the chain hash that the store has of revision {record.Revision}"
         commands.Add(change.ToCommand())
 
     let applied = environment.Store.Applied
 
     if model.Revision > 0L then
         Expect.equal chain applied.Chain "the changelog's last link"
-        let copy = replayed (List.ofSeq commands)
+        let copy = replay (List.ofSeq commands)
         Expect.equal copy.Applied.Chain applied.Chain "the chain of the replayed changelog"
         content copy model

@@ -26,7 +26,7 @@ let private range =
           1, Gen.map2 KeyRange.between key key
           1, Gen.constant (KeyRange.prefix (Bytes.OfText "a")) ]
 
-let private compared =
+let private comparison =
     gen {
         let! keys = range
         let! relation = Gen.elements [ Relation.Equal; Relation.NotEqual; Relation.Greater; Relation.Less ]
@@ -69,13 +69,13 @@ let rec private txn depth =
               2, Gen.map Op.Read read
               if depth > 0 then 1, Gen.map Op.Txn (txn (depth - 1)) ]
 
-    let some gen = Gen.choose (0, 3) |> Gen.bind (fun count -> Gen.listOfLength count gen)
+    let shortList gen = Gen.choose (0, 3) |> Gen.bind (fun count -> Gen.listOfLength count gen)
 
     Gen.map3
         (fun compares success failure -> { Compares = compares; Success = success; Failure = failure }: Txn)
-        (some compared)
-        (some operation)
-        (some operation)
+        (shortList comparison)
+        (shortList operation)
+        (shortList operation)
 
 let private step =
     Gen.frequency
@@ -89,23 +89,23 @@ let scripts = Gen.choose (1, 40) |> Gen.bind (fun count -> Gen.listOfLength coun
 
 let shrink (steps: Step list) =
     seq {
-        for at in 0 .. List.length steps - 1 do
-            List.removeAt at steps
+        for i in 0 .. List.length steps - 1 do
+            List.removeAt i steps
     }
 
 let private items (list: 'a list) = list.ToImmutableArray()
 
-let private toCompare (compared: Compare) =
+let private toCompare (comparison: Compare) =
     let relation =
-        match compared.Relation with
+        match comparison.Relation with
         | Relation.Equal -> Core.CompareOperator.Equal
         | Relation.NotEqual -> Core.CompareOperator.NotEqual
         | Relation.Greater -> Core.CompareOperator.Greater
         | Relation.Less -> Core.CompareOperator.Less
 
-    let on target (value: Value) number = Core.Compare(Translation.range compared.Keys, relation, target, value.Memory, number)
+    let on target (value: Value) number = Core.Compare(Translation.range comparison.Keys, relation, target, value.Memory, number)
 
-    match compared.Operand with
+    match comparison.Operand with
     | Operand.Version number -> on Core.CompareTarget.Version Bytes.Empty number
     | Operand.Create number -> on Core.CompareTarget.CreateRevision Bytes.Empty number
     | Operand.Mod number -> on Core.CompareTarget.ModRevision Bytes.Empty number
@@ -122,14 +122,15 @@ let rec private toTxn (txn: Txn) =
 
 and private toOp op : Core.TxnOp =
     match op with
-    | Op.Read read -> Core.TxnOp.Select(Core.Selection(Translation.range read.Keys, read.Limit, read.At, read.KeysOnly, read.CountOnly))
+    | Op.Read read ->
+        Core.TxnOp.Select(Core.EtcdRangeQuery(Translation.range read.Keys, read.Limit, read.At, read.KeysOnly, read.CountOnly))
     | Op.Put put ->
         Core.TxnOp.Put(
             put.Key.Memory,
             (defaultArg put.Value Bytes.Empty).Memory,
             put.PrevKv,
-            KeepsValue = put.Value.IsNone,
-            KeepsLease = put.Lease.IsNone,
+            IgnoreValue = put.Value.IsNone,
+            IgnoreLease = put.Lease.IsNone,
             Lease = defaultArg put.Lease 0L
         )
     | Op.Delete(keys, prevKv) -> Core.TxnOp.DeleteRange(Translation.range keys, prevKv, true)
@@ -149,8 +150,8 @@ let private record (header: Core.RecordHeader) value =
       Version = header.Version
       Lease = header.Lease }
 
-let private pair (found: Core.KeyRecord) = Translation.bytes found.Key, record found.Header found.Value
-let private pairs found = found |> Seq.map pair |> List.ofSeq
+let private pair (kv: Core.KeyRecord) = Translation.bytes kv.Key, record kv.Header kv.Value
+let private pairs kvs = kvs |> Seq.map pair |> List.ofSeq
 
 let rec private ofResult (result: Core.TxnOpResult) =
     match result with
@@ -161,19 +162,19 @@ let rec private ofResult (result: Core.TxnOpResult) =
     | other -> failtest $"an operation was answered with {other}"
 
 /// The node reads earlier revisions when the transaction was applied.
-let rec private withoutPast (txn: Txn) response =
+let rec private withoutPastReads (txn: Txn) response =
     match response with
     | Response.Txn(succeeded, responses) ->
         let step op response =
             match op, response with
             | Op.Read read, _ when read.At > 0L -> Response.Read { Records = []; More = false; Count = 0L }
-            | Op.Txn inner, _ -> withoutPast inner response
+            | Op.Txn inner, _ -> withoutPastReads inner response
             | _ -> response
 
         Response.Txn(succeeded, List.map2 step (if succeeded then txn.Success else txn.Failure) responses)
     | other -> other
 
-let private answer (result: Core.CommandResult) =
+let private toResponse (result: Core.CommandResult) =
     match result with
     | :? Core.TxnRefusedResult as refused ->
         Error(
@@ -208,13 +209,13 @@ let run (store: unit -> Core.ITableStore) (execute: Core.TableCommand -> Core.Co
 
             let expected =
                 match command, expected with
-                | Command.Txn txn, Ok(Some response) -> Ok(Some(withoutPast txn response))
+                | Command.Txn txn, Ok(Some response) -> Ok(Some(withoutPastReads txn response))
                 | _ -> expected
 
-            Expect.equal (answer result) expected $"the answer to step {number}"
+            Expect.equal (toResponse result) expected $"the answer to step {number}"
             Expect.equal (store().Revision, result.Revision) (state.Revision, state.Revision) $"the revision after step {number}"
 
-    Expect.equal (store().Compacted) state.Compacted "what was compacted"
+    Expect.equal (store().CompactRevision) state.Compacted "what was compacted"
 
     let leases =
         [ for lease in store().ReadLeases true -> lease.Id, lease.Ttl, [ for key in lease.Keys -> Translation.bytes key ] ]
@@ -225,6 +226,6 @@ let run (store: unit -> Core.ITableStore) (execute: Core.TableCommand -> Core.Co
 
     Expect.equal leases [ for KeyValue(id, ttl) in state.Leases -> id, ttl, ofLease id ] "leases and their keys"
 
-    for KeyValue(revision, records) in state.Past do
-        use past = nonNull (store().OpenPast revision)
+    for KeyValue(revision, records) in state.Snapshots do
+        use past = nonNull (store().OpenViewAt revision)
         Expect.equal (content past) records $"revision {revision}"

@@ -9,16 +9,16 @@ open Regatta.Core
 type internal Row = { Key: byte array; Header: RecordHeader; Value: byte array }
 
 /// Counts what has been handed out and not given back: a view or cursor that is not disposed pins resources in a real store.
-type internal Handles() =
+type internal HandleCounter() =
     let mutable count = 0
     let mutable reads = 0L
 
     /// Records that were looked up or moved to.
-    member _.Reads = Volatile.Read &reads
-    member _.Read() = Interlocked.Increment &reads |> ignore
-    member _.Open = Volatile.Read &count
-    member _.Take() = Interlocked.Increment &count |> ignore
-    member _.Return() = Interlocked.Decrement &count |> ignore
+    member _.ReadCount = Volatile.Read &reads
+    member _.RecordRead() = Interlocked.Increment &reads |> ignore
+    member _.OpenCount = Volatile.Read &count
+    member _.Acquire() = Interlocked.Increment &count |> ignore
+    member _.Release() = Interlocked.Decrement &count |> ignore
 
 /// Rows in key order, as an array that is replaced, never changed.
 module internal Rows =
@@ -44,7 +44,7 @@ module internal Rows =
 
 /// A cursor that is stricter than it must be: what its spans showed is overwritten by the next move, and a wrong order of calls throws.
 [<Sealed>]
-type internal MemoryCursor(rows: Row array, range: KeyRange, handles: Handles) =
+type internal MemoryCursor(rows: Row array, range: KeyRange, handles: HandleCounter) =
     let mutable position = Rows.lowerBound rows range.Start.Span - 1
     let mutable onRecord = false
     let mutable key: byte array = [||]
@@ -52,25 +52,25 @@ type internal MemoryCursor(rows: Row array, range: KeyRange, handles: Handles) =
     let mutable header = RecordHeader()
     let mutable ended = false
     let mutable disposed = false
-    do handles.Take()
+    do handles.Acquire()
 
-    let leave () =
+    let invalidate () =
         key.AsSpan().Fill 0xeeuy
         value.AsSpan().Fill 0xeeuy
         onRecord <- false
 
-    let require () = if not onRecord then invalidOp "the cursor does not stand on a record"
+    let requireRecord () = if not onRecord then invalidOp "the cursor does not stand on a record"
 
     interface ITableCursor with
         member _.MoveNext() =
             if disposed || ended then invalidOp "the cursor has ended"
 
-            leave ()
+            invalidate ()
             position <- position + 1
             ended <- position >= rows.Length || not (range.Contains(ReadOnlySpan rows[position].Key))
 
             if not ended then
-                handles.Read()
+                handles.RecordRead()
                 key <- Array.copy rows[position].Key
                 value <- Array.copy rows[position].Value
                 header <- rows[position].Header
@@ -79,22 +79,22 @@ type internal MemoryCursor(rows: Row array, range: KeyRange, handles: Handles) =
             not ended
 
         member _.Key =
-            require ()
+            requireRecord ()
             ReadOnlySpan key
 
         member _.Header =
-            require ()
+            requireRecord ()
             header
 
         member _.Value =
-            require ()
+            requireRecord ()
             ReadOnlySpan value
 
         member _.Dispose() =
             if not disposed then
-                leave ()
+                invalidate ()
                 disposed <- true
-                handles.Return()
+                handles.Release()
 
 /// The rows of one moment; `current` is asked at each call, so that the same type serves the writer's view of the newest state.
 [<Sealed>]
@@ -103,26 +103,26 @@ type internal MemoryView
         current: unit -> Row array,
         revision: unit -> int64,
         hidden: Map<int64, byte array>,
-        handles: Handles,
+        handles: HandleCounter,
         owned: bool,
-        ending: CancellationToken
+        closing: CancellationToken
     ) =
     let mutable disposed = false
 
-    do if owned then handles.Take()
+    do if owned then handles.Acquire()
 
     let rows () =
         if disposed then raise (ObjectDisposedException "view")
-        if ending.IsCancellationRequested then raise (TableClosedException "The store is closed.")
+        if closing.IsCancellationRequested then raise (TableClosedException "The store is closed.")
 
         current ()
 
     interface ITableView with
         member _.Revision = revision ()
-        member _.Ending = ending
+        member _.Closing = closing
 
         member _.TryGetHeader(key, header) =
-            handles.Read()
+            handles.RecordRead()
 
             match Rows.tryFind (rows ()) key with
             | ValueSome row ->
@@ -133,7 +133,7 @@ type internal MemoryView
                 false
 
         member _.TryGet(key, header, value) =
-            handles.Read()
+            handles.RecordRead()
 
             match Rows.tryFind (rows ()) key with
             | ValueSome row ->
@@ -145,7 +145,7 @@ type internal MemoryView
                 value <- ReadOnlyMemory.Empty
                 false
 
-        member _.GetHidden id =
+        member _.GetHiddenRecord id =
             if not owned then invalidOp "the writer's view has no hidden records"
             ReadOnlyMemory(hidden |> Map.tryFind id |> Option.defaultValue [||])
 
@@ -156,4 +156,4 @@ type internal MemoryView
 
             if not disposed then
                 disposed <- true
-                handles.Return()
+                handles.Release()

@@ -40,10 +40,10 @@ type private Write =
     | SetLease of id: int64 * ttl: int64 * granted: int64
 
 [<Sealed>]
-type private MemoryBatch(handles: Handles, growth: SizeCounter | null) =
+type private MemoryBatch(handles: HandleCounter, growth: TableSizeCounter | null) =
     let writes = ResizeArray<Write>()
     let mutable disposed = false
-    do handles.Take()
+    do handles.Acquire()
 
     let add write =
         if disposed then raise (ObjectDisposedException "batch")
@@ -54,23 +54,23 @@ type private MemoryBatch(handles: Handles, growth: SizeCounter | null) =
 
     interface ITableBatch with
         member _.Put(key, header, value) = add (PutRow { Key = key.ToArray(); Header = header; Value = value.ToArray() })
-        member _.Replace(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
-        member _.Growth = growth
+        member _.RecordReplaced(key, revision, replaced) = add (Replace(key.ToArray(), revision, replaced))
+        member _.SizeDelta = growth
         member _.SetLease(id, ttl, granted) = add (SetLease(id, ttl, granted))
         member _.Delete key = add (DeleteRow(key.ToArray()))
         member _.DeleteRange(first, last) = add (DeleteRows(first.ToArray(), last.ToArray()))
-        member _.SetHidden(id, value) = add (SetHidden(id, value.ToArray()))
+        member _.SetHiddenRecord(id, value) = add (SetHidden(id, value.ToArray()))
         member _.AppendChange(revision, part, record) = add (AppendChange(struct (revision, part), record.ToArray()))
 
         member _.Dispose() =
             if not disposed then
                 disposed <- true
-                handles.Return()
+                handles.Release()
 
 /// An in-memory table store for tests: simple, and stricter about wrong use than the real one. One writer, readers on any thread.
 [<Sealed>]
 type MemoryTableStore(incarnation: Incarnation) =
-    let handles = Handles()
+    let handles = HandleCounter()
 
     [<VolatileField>]
     let mutable state =
@@ -82,16 +82,16 @@ type MemoryTableStore(incarnation: Incarnation) =
           Floor = 1L
           Applied = AppliedState(0L, 0L, 0L, incarnation, ChainHash()) }
 
-    let mutable ending = new CancellationTokenSource()
+    let mutable closing = new CancellationTokenSource()
     let mutable replacements = 0
     let mutable savesBefore = 0L
     let mutable leaseChanges = 0L
-    let mutable size: SizeCounter | null = null
+    let mutable size: TableSizeCounter | null = null
 
-    let current () = if ending.IsCancellationRequested then raise (TableClosedException "The store is closed.") else state
+    let current () = if closing.IsCancellationRequested then raise (TableClosedException "The store is closed.") else state
 
-    let keysOf (seen: MemoryState) lease =
-        [| for row in seen.Rows do
+    let keysOf (snapshot: MemoryState) lease =
+        [| for row in snapshot.Rows do
                if row.Header.Lease = lease then ReadOnlyMemory row.Key |]
 
     let latest =
@@ -124,11 +124,11 @@ type MemoryTableStore(incarnation: Incarnation) =
 
             changes
         | DeleteRows(first, last) ->
-            let within (row: Row) =
+            let isInRange (row: Row) =
                 row.Key.AsSpan().SequenceCompareTo(ReadOnlySpan first) >= 0
                 && row.Key.AsSpan().SequenceCompareTo(ReadOnlySpan last) <= 0
 
-            rows.RemoveAll within |> ignore
+            rows.RemoveAll isInRange |> ignore
             changes
 
     let writeHidden hidden write =
@@ -147,7 +147,7 @@ type MemoryTableStore(incarnation: Incarnation) =
         | SetLease(id, ttl, granted) -> Map.add id (ttl, granted) leases
         | _ -> leases
 
-    let moved (applied: AppliedState) index term owner =
+    let withPosition (applied: AppliedState) index term owner =
         AppliedState(
             index,
             term,
@@ -180,27 +180,27 @@ type MemoryTableStore(incarnation: Incarnation) =
         state <-
             { other with
                 Changes = Map.empty
-                Applied = moved other.Applied index term other.Applied.Incarnation }
+                Applied = withPosition other.Applied index term other.Applied.Incarnation }
 
     /// Starts from a copy of another table's files, including its changelog.
-    member _.CopyFrom(other: MemoryState) = state <- { other with Applied = moved other.Applied 1L 1L incarnation }
+    member _.CopyFrom(other: MemoryState) = state <- { other with Applied = withPosition other.Applied 1L 1L incarnation }
 
     /// Installs a snapshot as the real store does: readers of the changelog fail, and views keep the former state unless they are ended.
     member _.Replace(next: MemoryState, endsViews: bool) =
-        let former = ending
+        let previous = closing
         state <- next
         replacements <- replacements + 1
         leaseChanges <- 0L
         size <- null
 
         if endsViews then
-            ending <- new CancellationTokenSource()
-            former.CancelAsync() |> ignore
+            closing <- new CancellationTokenSource()
+            previous.CancelAsync() |> ignore
 
     /// Reads fail from now on.
-    member _.Close() = ending.CancelAsync() |> ignore
+    member _.Close() = closing.CancelAsync() |> ignore
 
-    member _.IsClosed = ending.IsCancellationRequested
+    member _.IsClosed = closing.IsCancellationRequested
 
     /// Deletes the changelog up to a revision.
     member _.DeleteHistory(through: int64) =
@@ -212,11 +212,11 @@ type MemoryTableStore(incarnation: Incarnation) =
                 Changes = state.Changes |> Map.filter (fun (struct (revision, _)) _ -> revision > through) }
 
     /// Keeps so many revisions of the changelog.
-    member store.CompactChangelog(kept: int64) = store.CompactChangelog(kept, Int64.MaxValue)
+    member store.CompactChangelog(retained: int64) = store.CompactChangelog(retained, Int64.MaxValue)
 
     /// Also keeps all revisions from `pinned` on.
-    member store.CompactChangelog(kept: int64, pinned: int64) : unit =
-        if int64 state.Changes.Count >= kept / 2L then
+    member store.CompactChangelog(retained: int64, pinned: int64) : unit =
+        if int64 state.Changes.Count >= retained / 2L then
             let revisions = [| for struct (revision, _) in state.Changes.Keys -> revision |] |> Array.distinct |> Array.rev
 
             let floorFor (count: int64) =
@@ -224,14 +224,14 @@ type MemoryTableStore(incarnation: Incarnation) =
                 elif count < revisions.Length then revisions[int count] + 1L
                 else state.Floor
 
-            savesBefore <- floorFor (kept / 2L)
-            store.DeleteHistory(min (floorFor kept) pinned - 1L)
+            savesBefore <- floorFor (retained / 2L)
+            store.DeleteHistory(min (floorFor retained) pinned - 1L)
 
     /// Views, cursors and batches that are not disposed yet.
-    member _.OpenHandles = handles.Open
+    member _.OpenHandles = handles.OpenCount
 
     /// Records that views and cursors have read so far.
-    member _.RecordsRead = handles.Reads
+    member _.RecordsRead = handles.ReadCount
 
     /// The changelog from a revision on, by revision and part.
     member _.Changes from =
@@ -244,11 +244,11 @@ type MemoryTableStore(incarnation: Incarnation) =
     interface ITableStore with
         member _.Applied = state.Applied
         member store.KeepsHistory = store.KeepsHistory
-        member _.Latest = latest.Value
+        member _.LatestView = latest.Value
         member _.NewBatch() = new MemoryBatch(handles, size)
 
         /// Saving must do no harm even if nothing is compacted.
-        member _.SavesBefore = max savesBefore (state.Applied.Revision / 2L)
+        member _.SaveValuesBeforeRevision = max savesBefore (state.Applied.Revision / 2L)
 
         member _.Write(batch, next) =
             match batch with
@@ -273,7 +273,7 @@ type MemoryTableStore(incarnation: Incarnation) =
     interface ITableReader with
         member _.Revision = state.Applied.Revision
         member _.Epoch = state.Applied.Epoch
-        member _.Compacted = state.Applied.Compacted
+        member _.CompactRevision = state.Applied.Compacted
         member _.Break = state.Applied.Break
         member _.Staging = state.Applied.Staging
         member _.IsRetiring = state.Applied.IsRetiring
@@ -284,71 +284,73 @@ type MemoryTableStore(incarnation: Incarnation) =
             match Rows.tryFind read.Rows key with
             | ValueSome row ->
                 let value = if withValue then ReadOnlyMemory(Array.copy row.Value) else ReadOnlyMemory.Empty
-                PointRead(read.Applied.Revision, true, row.Header, value)
-            | ValueNone -> PointRead(read.Applied.Revision, false, RecordHeader(), ReadOnlyMemory.Empty)
+                PointReadResult(read.Applied.Revision, true, row.Header, value)
+            | ValueNone -> PointReadResult(read.Applied.Revision, false, RecordHeader(), ReadOnlyMemory.Empty)
 
         member _.OpenView() =
-            let seen = current ()
-            new MemoryView((fun () -> seen.Rows), (fun () -> seen.Applied.Revision), seen.Hidden, handles, true, ending.Token)
+            let snapshot = current ()
+            new MemoryView((fun () -> snapshot.Rows), (fun () -> snapshot.Applied.Revision), snapshot.Hidden, handles, true, closing.Token)
 
-        member store.OpenPast(revision) : ITableView | null =
-            let seen = current ()
-            let oldest = if seen.Floor > 1L then min seen.Applied.Revision (max seen.Floor savesBefore) else 0L
+        member store.OpenViewAt(revision) : ITableView | null =
+            let snapshot = current ()
+            let oldest = if snapshot.Floor > 1L then min snapshot.Applied.Revision (max snapshot.Floor savesBefore) else 0L
 
-            if not store.KeepsHistory || seen.Applied.Staging.Stored revision < oldest then
+            if not store.KeepsHistory || snapshot.Applied.Staging.ToStoredRevision revision < oldest then
                 null
             else
-                let values = PastValues(fun from parts -> (store :> ITableReader).OpenChanges(from, parts))
-                let rows = ResizeArray(seen.Rows |> Array.filter (fun row -> row.Header.ModRevision <= revision))
+                let values = PreviousValueLookup(fun from parts -> (store :> ITableReader).OpenChanges(from, parts))
+                let rows = ResizeArray(snapshot.Rows |> Array.filter (fun row -> row.Header.ModRevision <= revision))
 
-                for key, replaced, header in seen.Replaced do
+                for key, replaced, header in snapshot.Replaced do
                     if header.ModRevision <= revision && revision < replaced then
                         match values.Find(ReadOnlyMemory key, header.ModRevision, replaced) with
                         | null -> raise (RevisionCompactedException $"the changelog has lost a value of revision {header.ModRevision}")
                         | found -> write rows Map.empty (PutRow { Key = key; Header = header; Value = found.Value.ToArray() }) |> ignore
 
                 let past = rows.ToArray()
-                new MemoryView((fun () -> past), (fun () -> revision), seen.Hidden, handles, true, ending.Token)
+                new MemoryView((fun () -> past), (fun () -> revision), snapshot.Hidden, handles, true, closing.Token)
 
         member _.ReadLeases withKeys =
-            let seen = current ()
-            [| for KeyValue(id, (ttl, granted)) in seen.Leases -> TableLease(id, ttl, granted, (if withKeys then keysOf seen id else [||])) |]
+            let snapshot = current ()
+
+            [| for KeyValue(id, (ttl, granted)) in snapshot.Leases ->
+                   TableLease(id, ttl, granted, (if withKeys then keysOf snapshot id else [||])) |]
 
         member _.ReadLeaseKeys id = keysOf (current ()) id
 
-        member _.LeaseChanges =
+        member _.LeaseChangeCount =
             if leaseChanges = 0L && not state.Leases.IsEmpty then leaseChanges <- state.Applied.Index + 1L
             leaseChanges
 
         member _.Size = size
 
-        member store.StartCounting counter =
+        member store.StartCountingSize counter =
             size <- counter
             (store :> ITableReader).OpenView()
 
-        member _.ReadChain revision =
-            let seen = state
+        member _.ReadChainHash revision =
+            let snapshot = state
 
-            if revision < 0L || revision > seen.Applied.Revision then
-                raise (ArgumentOutOfRangeException(nameof revision, revision, $"the store is at {seen.Applied.Revision}"))
+            if revision < 0L || revision > snapshot.Applied.Revision then
+                raise (ArgumentOutOfRangeException(nameof revision, revision, $"the store is at {snapshot.Applied.Revision}"))
 
             // A closed store still knows its last position.
-            if revision <> 0L && revision <> seen.Applied.Revision then current () |> ignore
+            if revision <> 0L && revision <> snapshot.Applied.Revision then current () |> ignore
 
-            let isKept = revision = 0L || revision >= min seen.Floor seen.Applied.Revision
+            let isRetained = revision = 0L || revision >= min snapshot.Floor snapshot.Applied.Revision
 
             let chain =
-                if revision = 0L || not isKept then
+                if revision = 0L || not isRetained then
                     ChainHash()
-                elif revision = seen.Applied.Revision then
-                    seen.Applied.Chain
+                elif revision = snapshot.Applied.Revision then
+                    snapshot.Applied.Chain
                 // As in the real store, a skipped revision has the hash of the next one.
                 else
-                    ChangeCodec.ReadChain(ReadOnlyMemory(snd (List.head (changesFrom (struct (revision, 0))))))
+                    ChangeCodec.ReadChainHash(ReadOnlyMemory(snd (List.head (changesFrom (struct (revision, 0))))))
 
-            ChainRead(isKept, chain, min seen.Floor seen.Applied.Revision)
+            ChainHashLookup(isRetained, chain, min snapshot.Floor snapshot.Applied.Revision)
 
-        member _.Times = Array.empty
+        member _.RevisionTimes = Array.empty
 
         member _.OpenChanges(from, parts) =
             let next, opened = ref (struct (from, 0)), replacements
@@ -357,12 +359,12 @@ type MemoryTableStore(incarnation: Incarnation) =
                 member _.BytesLeft = changesFrom next.Value |> List.sumBy (fun (_, record) -> int64 record.Length)
 
                 member _.Read maxBytes =
-                    let seen, struct (wanted, _) = current (), next.Value
+                    let snapshot, struct (nextRevision, _) = current (), next.Value
                     if opened <> replacements then raise (TableClosedException "The store is closed.")
 
                     let records =
                         changesFrom next.Value
-                        |> Seq.filter (fun (struct (_, part), record) -> ChangeCodec.IsWanted(part, ReadOnlySpan record, parts))
+                        |> Seq.filter (fun (struct (_, part), record) -> ChangeCodec.MatchesFilter(part, ReadOnlySpan record, parts))
                         |> Seq.map (fun (struct (revision, part), record) -> StoredChange(revision, part, ReadOnlyMemory record))
                         |> Seq.scan (fun (bytes, _) record -> bytes + record.Record.Length, ValueSome record) (0, ValueNone)
                         |> Seq.choose (fun (bytes, record) ->
@@ -372,8 +374,8 @@ type MemoryTableStore(incarnation: Incarnation) =
                         |> Seq.map (fun (_, (_, record)) -> record)
                         |> Seq.toArray
 
-                    if wanted < seen.Floor then
-                        ChangelogRead.Compacted seen.Floor :> ChangelogRead
+                    if nextRevision < snapshot.Floor then
+                        ChangelogRead.Compacted snapshot.Floor :> ChangelogRead
                     elif Array.isEmpty records then
                         ChangelogRead.CaughtUp() :> ChangelogRead
                     else
@@ -381,7 +383,7 @@ type MemoryTableStore(incarnation: Incarnation) =
                         let more = struct (last.Revision, last.Part + 1)
 
                         let isWanted (struct (revision, part), record: byte array) =
-                            revision = last.Revision && ChangeCodec.IsWanted(part, ReadOnlySpan record, parts)
+                            revision = last.Revision && ChangeCodec.MatchesFilter(part, ReadOnlySpan record, parts)
 
                         next.Value <- if List.exists isWanted (changesFrom more) then more else struct (last.Revision + 1L, 0)
                         ChangelogRead.Records(ImmutableCollectionsMarshal.AsImmutableArray records) }

@@ -19,7 +19,7 @@ let test name commands (newEnvironment: Regatta.Core.Incarnation -> ITableEnviro
         let mutable executed = 0
         let cases = max 1 (commands / 170)
 
-        Property.checkShown (sprintf "%+A") name cases (Script.generate scriptSteps) Script.shrink (fun script ->
+        Property.checkWith (sprintf "%+A") name cases (Script.generate scriptSteps) Script.shrink (fun script ->
             run newEnvironment script
             executed <- executed + Script.commands script)
 

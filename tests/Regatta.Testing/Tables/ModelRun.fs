@@ -11,45 +11,45 @@ type private Results(count: int) =
     /// In order; every command has one.
     member _.All = slots |> Seq.mapi (fun position slot -> Expect.wantSome slot $"position {position} is answered") |> List.ofSeq
 
-    interface Core.Apply.ICommandResults with
+    interface Core.Apply.ICommandResultSink with
         member _.Set(position, result) =
             Expect.isNone slots[position] $"position {position} is answered once"
             slots[position] <- Some result
 
 /// An entry as the log has it, and what the model answers to its commands.
-type private Logged = { Index: int64; Term: int64; Payload: byte array; Replies: Reply list }
+type private ModelEntry = { Index: int64; Term: int64; Payload: byte array; Replies: Reply list }
 
 /// Runs a script in an environment and compares each step with the model. A second table, in memory, gets the same commands in one entry
 /// and one call each, without callers: neither grouping nor results may influence the state.
 type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
-    let log = ResizeArray<Logged>()
+    let log = ResizeArray<ModelEntry>()
     let twin = MemoryTableStore(Translation.incarnation Generate.incarnation)
-    let twinMachine = Core.Apply.TableMachine(twin, Guid.Empty)
+    let twinMachine = Core.Apply.TableStateMachine(twin, Guid.Empty)
     /// The model's state after each entry of the log; at 0 before the first.
     let states = ResizeArray [ Table.create Generate.incarnation ]
-    let mutable machine = Core.Apply.TableMachine(environment.Store, pageBytes, Guid.Empty)
-    let mutable flushed = 0L
-    let mutable kept: int64 option = None
+    let mutable machine = Core.Apply.TableStateMachine(environment.Store, pageBytes, Guid.Empty)
+    let mutable flushedIndex = 0L
+    let mutable checkpointIndex: int64 option = None
 
     let payload commands =
         let writer = Core.Codecs.EntryWriter()
         List.iter (Translation.command >> writer.Append) commands
         writer.ToPayload().ToArray()
 
-    let sameContent (store: Core.ITableStore) (model: State) =
+    let checkContent (store: Core.ITableStore) (model: State) =
         use view = store.OpenView()
         use cursor = view.Scan(Core.KeyRange.From(ReadOnlyMemory [||]))
-        let found = ResizeArray()
+        let actual = ResizeArray()
 
         while cursor.MoveNext() do
             let entry = Translation.entry cursor.Header (ReadOnlyMemory(cursor.Value.ToArray()))
-            found.Add({ Key = Bytes.OfSpan cursor.Key; Entry = entry }: KeyValue)
+            actual.Add({ Key = Bytes.OfSpan cursor.Key; Entry = entry }: KeyValue)
 
         Expect.equal view.Revision model.Revision "revision of the view"
-        Expect.equal (List.ofSeq found) (Table.content model) $"content at revision {model.Revision}"
+        Expect.equal (List.ofSeq actual) (Table.content model) $"content at revision {model.Revision}"
 
     /// Every key of the universe in turn, without a view.
-    let samePoint (store: Core.ITableStore) (model: State) =
+    let checkPointRead (store: Core.ITableStore) (model: State) =
         let key = Generate.keys[int model.Revision % Generate.keys.Length]
         let read = store.Get(key.Memory.Span, true)
         let expected = Map.tryFind key model.Entries
@@ -57,20 +57,20 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         Expect.equal read.Revision model.Revision "revision of a point read"
         Expect.equal actual expected $"point read of {key}"
 
-    let sameState () =
+    let checkState () =
         let store = environment.Store
         let model = states[int store.Applied.Index]
         Expect.equal store.Applied.Revision model.Revision $"revision at index {store.Applied.Index}"
         Expect.equal store.Revision model.Revision "revision that readers see"
-        sameContent store model
-        samePoint store model
+        checkContent store model
+        checkPointRead store model
 
     /// Results are requested for four of five entries, as if the fifth came from another node.
-    let apply (entries: Logged list) =
+    let apply (entries: ModelEntry list) =
         let committed =
             [| for entry in entries ->
                    let results = if entry.Index % 5L = 0L then None else Some(Results entry.Replies.Length)
-                   let receiver = results |> Option.map (fun results -> results :> Core.Apply.ICommandResults) |> Option.toObj
+                   let receiver = results |> Option.map (fun results -> results :> Core.Apply.ICommandResultSink) |> Option.toObj
                    // The machine gets a copy that is wiped afterwards: no answer may be a slice of it.
                    let bytes = Array.copy entry.Payload
                    bytes, results, Core.Apply.CommittedEntry(entry.Index, entry.Term, ReadOnlyMemory bytes, receiver) |]
@@ -84,7 +84,7 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
             match results with
             | Some results when entry.Index > before ->
                 let actual = List.map Translation.reply results.All
-                Expect.equal actual (List.map (PageCuts.reply pageBytes) entry.Replies) $"answers of entry {entry.Index}"
+                Expect.equal actual (List.map (PagingModel.reply pageBytes) entry.Replies) $"answers of entry {entry.Index}"
             | _ -> ()
 
     let append commands =
@@ -106,7 +106,7 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
             let index = (twin :> Core.ITableStore).Applied.Index + 1L
             twinMachine.Apply(ReadOnlySpan [| Core.Apply.CommittedEntry(index, 1L, ReadOnlyMemory(payload [ command ]), null) |])
 
-    let sameAsTwin () =
+    let checkTwin () =
         let actual = environment.Store.Applied
 
         Expect.equal
@@ -121,9 +121,9 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         Expect.equal (hash environment.Store) (hash twin) $"hash of the content at revision {actual.Revision}, whatever the store"
 
     /// The table as it was after an earlier entry, made from its content now and the changelog.
-    let samePast (earlier: State) =
+    let checkPast (earlier: State) =
         let store = environment.Store
-        let past = Core.Queries.PastRecords(store, earlier.Revision, store.Revision)
+        let past = Core.Queries.PastRecordReconstructor(store, earlier.Revision, store.Revision)
 
         while past.Advance 100 do
             ()
@@ -133,8 +133,8 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
             | null -> Map.remove (Bytes.OfSpan key.Span) content
             | record -> Map.add (Bytes.OfSpan key.Span) (Translation.entry record.Header record.Value) content
 
-        let found = past.Records |> Seq.fold put states[int store.Applied.Index].Entries
-        Expect.equal found earlier.Entries $"content at revision {earlier.Revision}, seen from revision {store.Revision}"
+        let actual = past.Records |> Seq.fold put states[int store.Applied.Index].Entries
+        Expect.equal actual earlier.Entries $"content at revision {earlier.Revision}, seen from revision {store.Revision}"
 
     let read query bytes =
         use view = environment.Store.OpenView()
@@ -144,44 +144,44 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         match query, expected.Response with
         | Query.Range(op, filter), Response.Range whole ->
             use reader = new Core.Queries.RangeReader(view, Translation.rangeQuery op filter, bytes)
-            let next () = reader.NextPage() |> Option.ofObj |> Option.map (fun page -> Translation.answer page, ())
+            let next () = reader.NextPage() |> Option.ofObj |> Option.map (fun page -> Translation.rangeReply page, ())
             let pages = List.unfold next ()
             let first = Core.Queries.TableQueries.Range(view, Translation.rangeQuery op filter, bytes)
-            Expect.equal pages (PageCuts.pages bytes whole) "pages"
-            Expect.wantOk (Pages.concatenate whole pages) "pages as the specification has them"
-            Expect.equal (Translation.answer first) pages.Head "first page"
+            Expect.equal pages (PagingModel.pages bytes whole) "pages"
+            Expect.wantOk (Pages.checkAll whole pages) "pages as the specification has them"
+            Expect.equal (Translation.rangeReply first) pages.Head "first page"
         | Query.Txn txn, _ ->
             let actual = Core.Queries.TableQueries.Evaluate(view, Translation.txn txn, bytes)
-            Expect.equal (Translation.reply actual) (PageCuts.reply bytes expected) "read-only transaction"
+            Expect.equal (Translation.reply actual) (PagingModel.reply bytes expected) "read-only transaction"
         | other -> failtestf "the model answers %A" other
 
     /// The store is at an earlier entry of the log, or the same. The log is applied from there, with entries before it that must be skipped.
-    let recover lowest =
-        machine <- Core.Apply.TableMachine(environment.Store, pageBytes, Guid.Empty)
+    let recover minIndex =
+        machine <- Core.Apply.TableStateMachine(environment.Store, pageBytes, Guid.Empty)
         let applied = environment.Store.Applied.Index
-        Expect.isTrue (lowest <= applied && applied <= int64 log.Count) $"entry {applied} is applied, between {lowest} and {log.Count}"
-        sameState ()
+        Expect.isTrue (minIndex <= applied && applied <= int64 log.Count) $"entry {applied} is applied, between {minIndex} and {log.Count}"
+        checkState ()
         log |> Seq.skip (max 0 (int applied - 2)) |> Seq.chunkBySize 3 |> Seq.iter (List.ofArray >> apply)
-        sameState ()
+        checkState ()
 
     let disturb disturbance =
-        match disturbance, kept with
+        match disturbance, checkpointIndex with
         | Flush, _ ->
             environment.Flush()
-            flushed <- int64 log.Count
+            flushedIndex <- int64 log.Count
         | Reopen, _ ->
             environment.Reopen()
-            recover flushed
+            recover flushedIndex
         | Crash, _ ->
             environment.Crash()
-            recover flushed
+            recover flushedIndex
         | Checkpoint, _ ->
             environment.Checkpoint()
-            kept <- Some(int64 log.Count)
+            checkpointIndex <- Some(int64 log.Count)
         | Restore, Some index ->
             environment.Restore()
             Expect.equal environment.Store.Applied.Index index "entry of the checkpoint"
-            flushed <- index
+            flushedIndex <- index
             recover index
         | Restore, None -> ()
 
@@ -190,8 +190,8 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         | Apply entries ->
             entries |> List.map append |> apply
             List.iter applyToTwin entries
-            sameState ()
-            sameAsTwin ()
+            checkState ()
+            checkTwin ()
         | Read(query, bytes) -> read query bytes
         | Disturb disturbance -> disturb disturbance
 
@@ -199,5 +199,5 @@ type internal ModelRun(environment: ITableEnvironment, pageBytes: int) =
         List.iter step script.Steps
         // All would take a time that grows with the square of the script.
         let step = 1 + states.Count / 4
-        states |> Seq.indexed |> Seq.filter (fun (index, _) -> index % step = 0) |> Seq.iter (snd >> samePast)
-        ChangelogCheck.verify environment states[states.Count - 1] sameContent
+        states |> Seq.indexed |> Seq.filter (fun (index, _) -> index % step = 0) |> Seq.iter (snd >> checkPast)
+        ChangelogCheck.verify environment states[states.Count - 1] checkContent

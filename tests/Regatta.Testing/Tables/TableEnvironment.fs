@@ -26,7 +26,7 @@ type ITableEnvironment =
 type MemoryEnvironment(incarnation: Incarnation) =
     let mutable store = MemoryTableStore incarnation
     let mutable flushed = store.State
-    let mutable kept = store.State
+    let mutable checkpoint = store.State
 
     let openWith state =
         if store.OpenHandles > 0 then invalidOp $"{store.OpenHandles} views, cursors or batches were not disposed"
@@ -40,10 +40,10 @@ type MemoryEnvironment(incarnation: Incarnation) =
         member _.Flush() = flushed <- store.State
         member _.Reopen() = openWith store.State
         member _.Crash() = openWith flushed
-        member _.Checkpoint() = kept <- store.State
+        member _.Checkpoint() = checkpoint <- store.State
 
         member _.Restore() =
-            flushed <- kept
-            openWith kept
+            flushed <- checkpoint
+            openWith checkpoint
 
         member _.Dispose() = openWith store.State

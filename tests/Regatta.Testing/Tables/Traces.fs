@@ -9,7 +9,7 @@ open Regatta.Spec
 open Regatta.Testing
 
 /// So many events before a mismatch are shown.
-let private shown = 40
+let private contextEventCount = 40
 
 /// 0: none.
 let private groupOf (act: RaftTrace.Act) =
@@ -26,49 +26,49 @@ let private groupOf (act: RaftTrace.Act) =
     | RaftTrace.Synced _ -> 0L
 
 /// Remembers what came last of each group, and of nodes as wholes.
-type private Latest() =
-    let latest = Dictionary<int64, Queue<RaftTrace.Event>>()
+type private RecentEvents() =
+    let recent = Dictionary<int64, Queue<RaftTrace.Event>>()
 
-    member _.Seen(event: RaftTrace.Event) =
+    member _.Record(event: RaftTrace.Event) =
         let group = groupOf event.Act
 
-        if not (latest.ContainsKey group) then latest[group] <- Queue()
+        if not (recent.ContainsKey group) then recent[group] <- Queue()
 
-        latest[group].Enqueue event
-        if latest[group].Count > shown then latest[group].Dequeue() |> ignore
+        recent[group].Enqueue event
+        if recent[group].Count > contextEventCount then recent[group].Dequeue() |> ignore
         event
 
     member _.Before(event: RaftTrace.Event) =
         [ 0L; groupOf event.Act ]
         |> List.distinct
         |> List.collect (fun group ->
-            match latest.TryGetValue group with
+            match recent.TryGetValue group with
             | true, events -> List.ofSeq events
             | _ -> [])
         |> List.sortBy _.Time
 
 /// What led to an event, one line each: when nodes began, and what all of them wrote down of its group up to it.
-let history (at: RaftTrace.Event) (events: RaftTrace.Event seq) =
-    let isOfIt (event: RaftTrace.Event) =
-        groupOf event.Act = groupOf at.Act
+let history (target: RaftTrace.Event) (events: RaftTrace.Event seq) =
+    let isRelated (event: RaftTrace.Event) =
+        groupOf event.Act = groupOf target.Act
         || (match event.Act with
             | RaftTrace.Began _ -> true
             | _ -> false)
 
     seq {
-        yield! events |> Seq.takeWhile ((<>) at) |> Seq.filter isOfIt
-        at
+        yield! events |> Seq.takeWhile ((<>) target) |> Seq.filter isRelated
+        target
     }
     |> Seq.map (fun event -> $"%d{event.Time} node %d{event.Node}: %0A{event.Act}")
 
 /// Fails at the first event that the specification does not have; what was seen, if there is none.
 let verify (events: RaftTrace.Event seq) =
-    let latest = Latest()
+    let recent = RecentEvents()
 
-    match RaftTraceCheck.check (Seq.map latest.Seen events) with
-    | Ok figures -> figures
+    match RaftTraceCheck.check (Seq.map recent.Record events) with
+    | Ok stats -> stats
     | Error mismatch ->
-        let lines = latest.Before mismatch.Event |> List.map (fun event -> $"  %d{event.Node}: %A{event.Act}")
+        let lines = recent.Before mismatch.Event |> List.map (fun event -> $"  %d{event.Node}: %A{event.Act}")
 
         failtestf
             "node %d did what the specification does not allow, %A: %A, after%s%s"
@@ -78,8 +78,8 @@ let verify (events: RaftTrace.Event seq) =
             Environment.NewLine
             (String.concat Environment.NewLine lines)
 
-let text (seen: RaftTraceCheck.Figures) =
-    $"traces: {seen.Events} events of {seen.Groups} groups, {seen.Elections} elections, {seen.Committed} entries committed, {seen.Crashes} restarts, {seen.Wipes} lost disks; all as the specification has it"
+let summary (stats: RaftTraceCheck.Stats) =
+    $"traces: {stats.Events} events of {stats.Groups} groups, {stats.Elections} elections, {stats.Committed} entries committed, {stats.Crashes} restarts, {stats.Wipes} lost disks; all as the specification has it"
 
 /// Fails at the first state that a follower site shows and its leader site never had, or that is older than one before; how many there were, if there is none.
 let verifyFollower (leader: RaftTrace.Event seq) (follower: RaftTrace.Event seq) =
@@ -88,7 +88,7 @@ let verifyFollower (leader: RaftTrace.Event seq) (follower: RaftTrace.Event seq)
     | Error(event, reason) ->
         failtestf "node %d of the follower site did what the specification does not allow, %A: %A" event.Node reason event.Act
 
-let private endsWhole (path: string) =
+let private endsWithNewline (path: string) =
     use file = OpenFiles.read path
 
     file.Length > 0L
@@ -96,11 +96,11 @@ let private endsWhole (path: string) =
         file.ReadByte() = int '\n')
 
 /// The complete lines of a file. A killed process may leave an incomplete one, whose event had no effect on others.
-let private wholeLines (path: string) =
+let private completeLines (path: string) =
     let lines = OpenFiles.lines path
-    if endsWhole path then lines else lines |> Seq.pairwise |> Seq.map fst
+    if endsWithNewline path then lines else lines |> Seq.pairwise |> Seq.map fst
 
 /// All traces of a directory, in the order of time.
 let read (directory: string) =
-    let lines path = wholeLines path |> Seq.map RaftTrace.Line.parse
+    let lines path = completeLines path |> Seq.map RaftTrace.Line.parse
     Directory.GetFiles(directory, "*.trace") |> List.ofArray |> List.map lines |> RaftTrace.merge

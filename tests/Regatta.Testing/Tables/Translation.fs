@@ -66,7 +66,7 @@ let private pair (record: Core.KeyRecord) : KeyValue = { Key = bytes record.Key;
 let private pairs records = records |> Seq.map pair |> List.ofSeq
 let private previous (record: Core.KeyRecord | null) = record |> Option.ofObj |> Option.map pair
 
-let answer (page: Core.RangePage) = { Kvs = pairs page.Records; More = page.More; Count = page.Count }
+let rangeReply (page: Core.RangePage) = { Kvs = pairs page.Records; More = page.More; Count = page.Count }
 
 let private opResponse (result: Core.TxnOpResult) =
     match result with
@@ -87,7 +87,7 @@ let reply (result: Core.CommandResult) : Reply =
     { Revision = result.Revision; Response = response }
 
 /// A range as it comes back. One that reaches from a key to the end is written as requests write it.
-let rangeBack (range: Core.KeyRange) =
+let toSpecRange (range: Core.KeyRange) =
     match range.Kind with
     | Core.KeyRangeKind.Single -> KeyRange.single (bytes range.Start)
     | Core.KeyRangeKind.From -> KeyRange.from (bytes range.Start)

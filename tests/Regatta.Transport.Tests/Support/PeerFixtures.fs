@@ -17,19 +17,19 @@ open Regatta.Transport
 open Regatta.Testing.TaskFixtures
 
 /// A log that remembers warnings, and lets a test wait for one.
-type Journal() =
+type WarningLog() =
     let warnings = ConcurrentQueue<string>()
     let mutable added = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
     member _.Warnings = List.ofSeq warnings
-    member journal.About(text: string) = journal.Warnings |> List.filter _.Contains(text)
+    member log.Matching(text: string) = log.Warnings |> List.filter _.Contains(text)
 
     /// Completes when a warning with this text is there.
-    member journal.Has(text: string) =
+    member log.WaitFor(text: string) =
         task {
             let mutable next = Volatile.Read(&added).Task
 
-            while List.isEmpty (journal.About text) do
-                do! soon next
+            while List.isEmpty (log.Matching text) do
+                do! await next
                 next <- Volatile.Read(&added).Task
         }
 
@@ -41,12 +41,12 @@ type Journal() =
         member _.AddProvider _ = ()
         member _.Dispose() = ()
 
-        member journal.CreateLogger(category: string) =
+        member log.CreateLogger(category: string) =
             { new ILogger with
                 member _.BeginScope _ = null
                 member _.IsEnabled level = level >= LogLevel.Warning && category = string typeof<PeerNetwork>.FullName
 
-                member logger.Log(level, _, state, cause, format) = if logger.IsEnabled level then journal.Add(format.Invoke(state, cause)) }
+                member logger.Log(level, _, state, cause, format) = if logger.IsEnabled level then log.Add(format.Invoke(state, cause)) }
 
 let handler (serve: int64 -> PeerMethod -> byte array -> CancellationToken -> Task<byte array>) =
     { new IPeerHandler with
@@ -71,7 +71,7 @@ let silentExcept (answered: int64) =
 
 /// What the nodes of a test may differ in.
 [<NoComparison; NoEquality>]
-type Setting =
+type SiteConfig =
     {
         Name: int64 -> string
         Engine: int64 -> string
@@ -89,11 +89,11 @@ type Setting =
 let keyOf (site: int) =
     let id number = Guid(site, int16 number, 1s, Array.zeroCreate 8)
 
-    match SiteKey.Of(id 0, ImmutableArray.Create(id 1, id 2)) with
+    match SiteKey.Derive(id 0, ImmutableArray.Create(id 1, id 2)) with
     | null -> failwith "a founded site has a key"
     | key -> key
 
-let usual ids =
+let defaultConfig ids =
     { Name = fun _ -> "north"
       Engine = fun _ -> ""
       Key = fun _ -> Some(keyOf 1)
@@ -105,61 +105,61 @@ let usual ids =
 
 /// Where the clock is the machine's, a stall of the machine must not look like a dead peer.
 let private deadlines (time: TimeProvider) =
-    if time = TimeProvider.System then patience, 5. * patience else TimeSpan.FromSeconds 5., TimeSpan.FromSeconds 5.
+    if time = TimeProvider.System then testTimeout, 5. * testTimeout else TimeSpan.FromSeconds 5., TimeSpan.FromSeconds 5.
 
 /// The nodes of a site in this process, on ports that the system chooses.
-type Site(setting: Setting) =
+type Site(config: SiteConfig) =
     let addresses = ConcurrentDictionary<int64, EndPoint>()
     let nodes = ConcurrentDictionary<int64, PeerNetwork>()
     let attempts = new SemaphoreSlim 0
-    new(ids: int64 list) = new Site(usual ids)
+    new(ids: int64 list) = new Site(defaultConfig ids)
     member _.Addresses = addresses
 
     /// Completes when nodes have dialled as often since the last time.
-    member _.Attempts(count: int) =
+    member _.WaitForDials(count: int) =
         task {
             for _ in 1..count do
-                do! soon (attempts.WaitAsync())
+                do! await (attempts.WaitAsync())
         }
 
     member _.Node(id: int64) = nodes[id]
 
     member _.Options(id: int64) =
-        let handshake, silence = deadlines setting.Time
+        let handshake, silence = deadlines config.Time
 
         PeerNetworkOptions(
             NodeId = id,
-            Members = Dictionary(dict [ for id in setting.Members id -> id, $"node-%d{id}:1" ]),
+            Members = Dictionary(dict [ for id in config.Members id -> id, $"node-%d{id}:1" ]),
             ListenAddress = "127.0.0.1:0",
-            SiteName = setting.Name id,
-            Engine = setting.Engine id,
-            Key = (fun () -> Option.toObj (setting.Key id)),
-            Certificates = Option.toObj (setting.Certificates id),
-            AddressOf =
+            SiteName = config.Name id,
+            RaftEngineName = config.Engine id,
+            GetKey = (fun () -> Option.toObj (config.Key id)),
+            Certificates = Option.toObj (config.Certificates id),
+            AddressOverride =
                 (fun id ->
                     attempts.Release() |> ignore
                     addresses[id]),
-            GroupBytesInFlight = setting.GroupBytes,
-            MaxMessageBytes = setting.MessageBytes,
+            MaxGroupBytesInFlight = config.GroupBytes,
+            MaxMessageBytes = config.MessageBytes,
             HandshakeTimeout = handshake,
-            PeerTimeout = silence
+            PeerSilenceTimeout = silence
         )
 
-    member site.Start(id: int64, handler: IPeerHandler, journal: Journal) =
+    member site.Start(id: int64, handler: IPeerHandler, log: WarningLog) =
         task {
-            let network = new PeerNetwork(site.Options id, handler, journal, setting.Time)
+            let network = new PeerNetwork(site.Options id, handler, log, config.Time)
             do! network.StartAsync CancellationToken.None
-            addresses[id] <- network.ListensAt
+            addresses[id] <- network.LocalEndPoint
             nodes[id] <- network
             return network
         }
 
-    member site.Start(id, handler) = site.Start(id, handler, new Journal())
+    member site.Start(id, handler) = site.Start(id, handler, new WarningLog())
 
     member _.Stop(id: int64) =
         task {
             match nodes.TryRemove id with
-            | true, network -> do! soon (network.DisposeAsync().AsTask())
+            | true, network -> do! await (network.DisposeAsync().AsTask())
             | _ -> ()
         }
 
@@ -174,17 +174,17 @@ type Site(setting: Setting) =
             )
 
 /// Completes when the network's view of its peers is as wanted.
-let until (network: PeerNetwork) (isSo: unit -> bool) =
+let until (network: PeerNetwork) (condition: unit -> bool) =
     task {
         let changed = new SemaphoreSlim 0
-        let note = Action<PeerLink>(fun _ -> changed.Release() |> ignore)
-        network.add_PeerChanged note
+        let onChanged = Action<PeerLink>(fun _ -> changed.Release() |> ignore)
+        network.add_ConnectionChanged onChanged
 
-        while not (isSo ()) do
-            let! inTime = changed.WaitAsync patience
+        while not (condition ()) do
+            let! inTime = changed.WaitAsync testTimeout
             if not inTime then failwith "the peer did not change in time"
 
-        network.remove_PeerChanged note
+        network.remove_ConnectionChanged onChanged
     }
 
 let connected (network: PeerNetwork) (peer: int64) = until network (fun () -> network[peer].IsConnected)
@@ -192,13 +192,13 @@ let connected (network: PeerNetwork) (peer: int64) = until network (fun () -> ne
 let disconnected (network: PeerNetwork) (peer: int64) = until network (fun () -> not (network[peer].IsConnected))
 
 /// Two nodes that are connected: node 1 with `first` as its handler, node 2 with `second`.
-let pairOf (site: Site) (first: IPeerHandler) (second: IPeerHandler) =
+let connectedPair (site: Site) (first: IPeerHandler) (second: IPeerHandler) =
     task {
-        let! two = site.Start(2L, second)
-        let! one = site.Start(1L, first)
-        do! connected one 2L
-        do! connected two 1L
-        return one, two
+        let! node2 = site.Start(2L, second)
+        let! node1 = site.Start(1L, first)
+        do! connected node1 2L
+        do! connected node2 1L
+        return node1, node2
     }
 
 let callWith (network: PeerNetwork) (peer: int64) (group: int64) (request: byte array) (token: CancellationToken) =
@@ -213,7 +213,7 @@ let call network peer group request = callWith network peer group request Cancel
 let failure (work: Task) =
     task {
         try
-            do! soon work
+            do! await work
             return failwith "the call succeeded"
         with cause ->
             return cause
@@ -241,16 +241,16 @@ type RawPeer(client: TcpClient) =
         new RawPeer(client)
 
     /// Says that nothing more will come; goes on receiving.
-    member _.Finish() = client.Client.Shutdown SocketShutdown.Send
-    member _.Send(bytes: byte array) = soon (stream.WriteAsync(ReadOnlyMemory bytes).AsTask())
+    member _.ShutdownSend() = client.Client.Shutdown SocketShutdown.Send
+    member _.Send(bytes: byte array) = await (stream.WriteAsync(ReadOnlyMemory bytes).AsTask())
 
     /// The next frame: kind, group, call, body.
     member _.Receive() =
         task {
             let header = Array.zeroCreate<byte> Frame.HeaderBytes
-            do! soon (stream.ReadExactlyAsync(Memory header).AsTask())
+            do! await (stream.ReadExactlyAsync(Memory header).AsTask())
             let body = Array.zeroCreate<byte>(BitConverter.ToInt32(header, 0))
-            do! soon (stream.ReadExactlyAsync(Memory body).AsTask())
+            do! await (stream.ReadExactlyAsync(Memory body).AsTask())
 
             return
                 LanguagePrimitives.EnumOfValue<byte, FrameKind>(header[16] &&& 0x7fuy),
@@ -260,7 +260,7 @@ type RawPeer(client: TcpClient) =
         }
 
     /// Completes when the node has closed the connection, with the number of bytes that it has sent before.
-    member _.Heard() =
+    member _.ReadUntilClosed() =
         task {
             let buffer = Array.zeroCreate<byte> 4096
             let mutable total = 0
@@ -269,7 +269,7 @@ type RawPeer(client: TcpClient) =
                 let mutable count = 1
 
                 while count > 0 do
-                    let! read = stream.ReadAsync(Memory buffer).AsTask().WaitAsync patience
+                    let! read = stream.ReadAsync(Memory buffer).AsTask().WaitAsync testTimeout
                     count <- read
                     total <- total + read
             with :? IOException ->
@@ -279,32 +279,32 @@ type RawPeer(client: TcpClient) =
         }
 
     /// Completes when the node has closed the connection, whatever it has sent before.
-    member stranger.Ended() =
+    member stranger.WaitForClose() =
         task {
-            let! _ = stranger.Heard()
+            let! _ = stranger.ReadUntilClosed()
             ()
         }
 
-    member stranger.Greet(hello: byte array) = stranger.Send(frame FrameKind.Hello 0L 0u hello)
+    member stranger.SendHello(hello: byte array) = stranger.Send(frame FrameKind.Hello 0L 0u hello)
 
-    /// The whole handshake, as node `me` that takes the other side for `you` and has this key.
-    member stranger.EnterWith(key: SiteKey | null, me: int64, you: int64) =
+    /// The whole handshake, as node `localId` that takes the other side for `remoteId` and has this key.
+    member stranger.HandshakeWith(key: SiteKey | null, localId: int64, remoteId: int64) =
         task {
-            let hello = Hello.Encode("north", me, you, key)
-            do! stranger.Greet hello
+            let hello = Hello.Encode("north", localId, remoteId, key)
+            do! stranger.SendHello hello
             let! kind, _, _, welcome = stranger.Receive()
             if kind <> FrameKind.Accepted then failwithf "%A instead of a welcome" kind
-            Expect.isNull (Welcome.Fault(ReadOnlySpan welcome, ReadOnlySpan hello, key)) "the answer of a member"
+            Expect.isNull (Welcome.Validate(ReadOnlySpan welcome, ReadOnlySpan hello, key)) "the answer of a member"
 
             let proof =
                 match key with
                 | null -> [||]
-                | key -> key.Prove(ProofPurpose.Presence, ReadOnlySpan(Array.append hello welcome))
+                | key -> key.ComputeProof(ProofPurpose.Confirmation, ReadOnlySpan(Array.append hello welcome))
 
             do! stranger.Send(frame FrameKind.Accepted 0L 0u proof)
         }
 
-    member stranger.Enter(me: int64, you: int64) = stranger.EnterWith(keyOf 1, me, you)
+    member stranger.Handshake(localId: int64, remoteId: int64) = stranger.HandshakeWith(keyOf 1, localId, remoteId)
 
     interface IDisposable with
         member _.Dispose() = client.Dispose()

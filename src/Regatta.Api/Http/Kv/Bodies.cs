@@ -11,7 +11,6 @@ using Regatta.Server.Kv.Reads;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>The result of a write.</summary>
 internal sealed record Written([property: Description("The table's revision after the write.")] long Revision);
 
 /// <summary>The response to an application that accepts or rejects a revision of a staged release.</summary>
@@ -30,7 +29,7 @@ internal sealed record Item(
     {
         (Utf8Text? key, ReadOnlyMemory<byte>? binaryKey) = TextOrBinary(record.Key);
         (Utf8Text? value, ReadOnlyMemory<byte>? binaryValue) = withValue ? TextOrBinary(record.Value) : default;
-        string? tag = withValue ? Preconditions.Quote(RecordTag.Of(record)) : null;
+        string? tag = withValue ? ETagPreconditions.Quote(RecordETag.Compute(record)) : null;
         return new Item(key, binaryKey, value, binaryValue, record.Header.ModRevision, tag);
     }
 
@@ -38,7 +37,6 @@ internal sealed record Item(
         Utf8Text.Of(bytes) is { } text ? (text, null) : (null, bytes);
 }
 
-/// <summary>One page of a listing.</summary>
 internal sealed record Page(
     [property: Description("The table's revision that this page shows.")] long Revision,
     [property: Description("In key order.")] IEnumerable<Item> Items,
@@ -46,15 +44,16 @@ internal sealed record Page(
     [property: Description("Send this as cursor to get the next page. Absent on the last page.")] string? NextCursor)
 {
     // The estimated memory use of a record in bytes, excluding its key and value.
-    private const int RecordOverhead = 128;
+    private const int RecordOverheadBytes = 128;
 
-    public static Page Of(ReadResult read, ResumePoint origin, bool keysOnly) => new(
+    public static Page Of(ReadResult read, WatchResumePoint origin, bool keysOnly) => new(
         read.Header.Revision,
         read.Page!.Records.Select(record => Item.Of(record, withValue: !keysOnly)),
         ResumeTokens.Format(origin),
         read.Page.More ? ResumeTokens.Format(new ListCursor(origin, read.Page.Records[^1].Key)) : null);
 
-    public static long SizeOf(RangePage page) => page.Records.Sum(static one => (long)RecordOverhead + one.Key.Length + one.Value.Length);
+    public static long SizeOf(RangePage page) =>
+        page.Records.Sum(static record => (long)RecordOverheadBytes + record.Key.Length + record.Value.Length);
 }
 
 /// <summary>The data of a server-sent event of the type put, delete or progress.</summary>
@@ -90,7 +89,7 @@ internal sealed partial class KvJson : JsonSerializerContext
     /// A serializer that leaves non-ASCII letters and HTML's special characters unescaped. This is safe because the output is never served
     /// as HTML.
     /// </summary>
-    public static KvJson Readable { get; } = new(new JsonSerializerOptions
+    public static KvJson RelaxedEscaping { get; } = new(new JsonSerializerOptions
     {
         PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower,
         DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull,

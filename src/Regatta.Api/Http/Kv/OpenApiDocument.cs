@@ -8,107 +8,116 @@ using Microsoft.AspNetCore.Http;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>Generates /openapi.json from the <see cref="Routes"/> and the serializer's metadata, when it is first requested.</summary>
+/// <summary>
+/// Generates /openapi.json from the <see cref="KvHttpRoutes"/> and the serializer's metadata, when it is first requested.
+/// </summary>
 internal sealed class OpenApiDocument
 {
-    private static readonly Lazy<string> Text = new(static () => new OpenApiDocument().Build().ToString() + "\n");
+    private static readonly Lazy<string> CachedJson = new(static () => new OpenApiDocument().Build().ToString() + "\n");
 
     private readonly JsonObject _schemas = [];
 
     public static Task SendAsync(HttpContext http)
     {
-        http.Response.ContentType = HttpBodies.Json;
-        return HttpCompression.SendAsync(http, Encoding.UTF8.GetBytes(Text.Value));
+        http.Response.ContentType = HttpBodies.JsonContentType;
+        return HttpCompression.SendAsync(http, Encoding.UTF8.GetBytes(CachedJson.Value));
     }
 
-    private static JsonObject Map(params IEnumerable<(string Name, JsonNode? Value)> members) =>
+    private static JsonObject ToJsonObject(params IEnumerable<(string Name, JsonNode? Value)> members) =>
         new(from member in members where member.Value is not null select KeyValuePair.Create(member.Name, member.Value));
 
-    private static JsonObject Map<T>(IEnumerable<T> items, Func<T, string> name, Func<T, JsonNode?> value) =>
-        Map(items.Select(item => (name(item), value(item))));
+    private static JsonObject ToJsonObject<T>(IEnumerable<T> items, Func<T, string> name, Func<T, JsonNode?> value) =>
+        ToJsonObject(items.Select(item => (name(item), value(item))));
 
-    private static JsonArray List(params IEnumerable<JsonNode> items) => new([.. items]);
+    private static JsonArray ToJsonArray(params IEnumerable<JsonNode> items) => new([.. items]);
 
-    private static JsonObject Scalar(string type, string? format = null) => Map(("type", type), ("format", format));
+    private static JsonObject BuildScalarSchema(string type, string? format = null) => ToJsonObject(("type", type), ("format", format));
 
-    private JsonObject Build() => Map(
+    private JsonObject Build() => ToJsonObject(
         // Client generators support OpenAPI 3.0 better than later versions.
         ("openapi", "3.0.3"),
-        ("info", Map(("title", "Regatta"), ("version", "1"), ("description", "Read, write and watch keys over HTTP."))),
+        ("info", ToJsonObject(("title", "Regatta"), ("version", "1"), ("description", "Read, write and watch keys over HTTP."))),
         // The server URL is relative to this document, because a proxy might serve the API under any path.
-        ("servers", List(Map(("url", ".")))),
+        ("servers", ToJsonArray(ToJsonObject(("url", ".")))),
         // In OpenAPI, an empty entry in the security list means that authentication is optional.
-        ("security", List(Map(("token", List())), Map())),
-        ("paths", Map(
-            Routes.All.GroupBy(static route => route.Path),
+        ("security", ToJsonArray(ToJsonObject(("token", ToJsonArray())), ToJsonObject())),
+        ("paths", ToJsonObject(
+            KvHttpRoutes.All.GroupBy(static route => route.Path),
             static path => path.Key,
-            path => Map(path, static route => route.Verb.ToLowerInvariant(), Operation))),
-        ("components", Map(("schemas", _schemas), ("securitySchemes", Map(("token", Map(("type", "http"), ("scheme", "bearer"))))))));
+            path => ToJsonObject(path, static route => route.Verb.ToLowerInvariant(), BuildOperation))),
+        ("components", ToJsonObject(
+            ("schemas", _schemas), ("securitySchemes", ToJsonObject(("token", ToJsonObject(("type", "http"), ("scheme", "bearer"))))))));
 
-    private JsonObject Operation(Route route) => Map(
+    private JsonObject BuildOperation(KvHttpRoute route) => ToJsonObject(
         ("operationId", JsonNamingPolicy.CamelCase.ConvertName(route.Name)),
         ("summary", route.Summary),
-        ("tags", List("kv")),
-        ("parameters", List(route.Parameters.Select(Input))),
-        ("requestBody", route.HasBody ? Map(("required", true), ("content", Content(typeof(byte[])))) : null),
-        ("responses", Map(
-            ("200", Response("Success.", route.Returns, route.ResponseHeaders)),
-            ("304", route.Parameters.Contains(Parameter.IfNoneMatch) ? Response("Not modified.", null, route.ResponseHeaders) : null),
-            ("404", Response("The table or the key does not exist.", typeof(Problem))),
-            ("412", route.Parameters.Contains(Parameter.IfMatch) ? Response("The condition does not hold.", typeof(Problem)) : null),
-            ("default", Response("Any other error.", typeof(Problem))))));
+        ("tags", ToJsonArray("kv")),
+        ("parameters", ToJsonArray(route.Parameters.Select(DescribeParameter))),
+        ("requestBody", route.HasBody ? ToJsonObject(("required", true), ("content", BuildContent(typeof(byte[])))) : null),
+        ("responses", ToJsonObject(
+            ("200", BuildResponse("Success.", route.ResponseType, route.ResponseHeaders)),
+            ("304", route.Parameters.Contains(HttpParameter.IfNoneMatch)
+                ? BuildResponse("Not modified.", null, route.ResponseHeaders)
+                : null),
+            ("404", BuildResponse("The table or the key does not exist.", typeof(Problem))),
+            ("412", route.Parameters.Contains(HttpParameter.IfMatch)
+                ? BuildResponse("The condition does not hold.", typeof(Problem))
+                : null),
+            ("default", BuildResponse("Any other error.", typeof(Problem))))));
 
-    private JsonObject Input(Parameter parameter) => Map(
+    private JsonObject DescribeParameter(HttpParameter parameter) => ToJsonObject(
         ("name", parameter.Name),
-        ("in", $"{parameter.In}".ToLowerInvariant()),
+        ("in", $"{parameter.Location}".ToLowerInvariant()),
         ("description", parameter.Description),
         ("required", parameter.IsRequired),
-        ("schema", Schema(parameter.Type)));
+        ("schema", BuildSchema(parameter.Type)));
 
-    private JsonObject Response(string description, Type? body, params Parameter[] headers) => Map(
+    private JsonObject BuildResponse(string description, Type? body, params HttpParameter[] headers) => ToJsonObject(
         ("description", description),
-        ("headers", Map(headers, static one => one.Name, one => Map(("description", one.Description), ("schema", Schema(one.Type))))),
-        ("content", body is null ? null : Content(body)));
+        ("headers", ToJsonObject(headers, static header => header.Name, header =>
+            ToJsonObject(("description", header.Description), ("schema", BuildSchema(header.Type))))),
+        ("content", body is null ? null : BuildContent(body)));
 
-    private JsonObject Content(Type body)
+    private JsonObject BuildContent(Type body)
     {
         string[] types = body == typeof(byte[]) ? [MediaTypeNames.Application.Octet, MediaTypeNames.Text.Plain]
             : body == typeof(KeyEvent) ? [MediaTypeNames.Text.EventStream]
             : body == typeof(Problem) ? [MediaTypeNames.Application.ProblemJson]
-            : [HttpBodies.Json];
-        return Map(types, static type => type, _ => Map(("schema", Schema(body))));
+            : [HttpBodies.JsonContentType];
+        return ToJsonObject(types, static type => type, _ => ToJsonObject(("schema", BuildSchema(body))));
     }
 
-    private JsonObject Schema(Type type) => type switch
+    private JsonObject BuildSchema(Type type) => type switch
     {
-        _ when type == typeof(string) || type == typeof(Utf8Text) => Scalar("string"),
-        _ when type == typeof(byte[]) => Scalar("string", "binary"),
-        _ when type == typeof(ReadOnlyMemory<byte>?) => Scalar("string", "byte"),
-        _ when type == typeof(int) => Scalar("integer", "int32"),
-        _ when type == typeof(long) => Scalar("integer", "int64"),
-        _ when type == typeof(bool) => Scalar("boolean"),
+        _ when type == typeof(string) || type == typeof(Utf8Text) => BuildScalarSchema("string"),
+        _ when type == typeof(byte[]) => BuildScalarSchema("string", "binary"),
+        _ when type == typeof(ReadOnlyMemory<byte>?) => BuildScalarSchema("string", "byte"),
+        _ when type == typeof(int) => BuildScalarSchema("integer", "int32"),
+        _ when type == typeof(long) => BuildScalarSchema("integer", "int64"),
+        _ when type == typeof(bool) => BuildScalarSchema("boolean"),
         { IsEnum: true } =>
-            Map(("type", "string"), ("enum", List(Enum.GetNames(type).Select(static one => (JsonNode)one.ToLowerInvariant())))),
-        _ => Schema(KvJson.Readable.Options.GetTypeInfo(type)),
+            ToJsonObject(
+                ("type", "string"), ("enum", ToJsonArray(Enum.GetNames(type).Select(static name => (JsonNode)name.ToLowerInvariant())))),
+        _ => BuildSchema(KvJson.RelaxedEscaping.Options.GetTypeInfo(type)),
     };
 
-    private JsonObject Schema(JsonTypeInfo type)
+    private JsonObject BuildSchema(JsonTypeInfo type)
     {
         if (type.ElementType is { } element)
-            return Map(("type", "array"), ("items", Schema(element)));
-        _schemas[type.Type.Name] = Map(
+            return ToJsonObject(("type", "array"), ("items", BuildSchema(element)));
+        _schemas[type.Type.Name] = ToJsonObject(
             ("type", "object"),
-            ("required", List(from property in type.Properties where !property.IsGetNullable select (JsonNode)property.Name)),
-            ("properties", Map(type.Properties, static property => property.Name, Property)));
-        return Map(("$ref", "#/components/schemas/" + type.Type.Name));
+            ("required", ToJsonArray(from property in type.Properties where !property.IsGetNullable select (JsonNode)property.Name)),
+            ("properties", ToJsonObject(type.Properties, static property => property.Name, BuildPropertySchema)));
+        return ToJsonObject(("$ref", "#/components/schemas/" + type.Type.Name));
     }
 
-    private JsonObject Property(JsonPropertyInfo property)
+    private JsonObject BuildPropertySchema(JsonPropertyInfo property)
     {
-        JsonObject schema = Schema(property.PropertyType);
+        JsonObject schema = BuildSchema(property.PropertyType);
         // OpenAPI 3.0 ignores fields next to $ref, so wrap the reference in allOf before adding the description.
         if (schema.ContainsKey("$ref"))
-            schema = Map(("allOf", List(schema)));
+            schema = ToJsonObject(("allOf", ToJsonArray(schema)));
         object[] attributes = property.AttributeProvider!.GetCustomAttributes(inherit: false);
         schema["description"] = attributes.OfType<DescriptionAttribute>().Single().Description;
         return schema;

@@ -14,38 +14,40 @@ namespace Regatta.Api.Http.Kv;
 /// </remarks>
 internal static class ResumeTokens
 {
-    public static string Format(ResumePoint point) =>
-        $"{point.Incarnation.History:N}-{point.Incarnation.Number}-{point.Start.Chain}-{point.Start.Revision}-{point.Start.Skip}";
+    public static string Format(WatchResumePoint point) =>
+        $"{point.Incarnation.History:N}-{point.Incarnation.Number}-{point.Start.Chain}-{point.Start.Revision}-{point.Start.EventsToSkip}";
 
-    public static string Format(ListCursor cursor) => $"{Format(cursor.Origin)}.{Base64Url.EncodeToString(cursor.LastKey.Span)}";
+    public static string Format(ListCursor cursor) => $"{Format(cursor.WatchOrigin)}.{Base64Url.EncodeToString(cursor.LastKey.Span)}";
 
-    public static string ListingTag(ResumePoint origin, string content) => $"{Format(origin)}.{content}";
+    public static string FormatListingTag(WatchResumePoint origin, string content) => $"{Format(origin)}.{content}";
 
     /// <summary>
     /// Returns the position from which a client can watch for changes to a key listing that it has cached. The position comes from the
     /// listing's ETag, which has the form <c>EVENT_ID.CONTENT_TAG</c>.
     /// </summary>
     /// <returns>Null if the ETag is malformed, or if the listing has changed (CONTENT_TAG differs from <c>content</c>).</returns>
-    public static ResumePoint? OriginIn(string tag, string content) =>
-        tag.Split('.') is [var id, var of] && of == content ? Point(id) : null;
+    public static WatchResumePoint? ParseListingTag(string tag, string content) =>
+        tag.Split('.') is [var id, var contentTag] && contentTag == content ? ParseResumePoint(id) : null;
 
-    public static ResumePoint ParseEventId(string text) =>
-        Point(text) ?? throw KvRequest.Invalid("malformed event id; send the id of an event, or the event_id of a listing, unchanged");
+    public static WatchResumePoint ParseEventId(string text) =>
+        ParseResumePoint(text)
+        ?? throw KvHttpRequest.InvalidArgumentError("malformed event id; send the id of an event, or the event_id of a listing, unchanged");
 
     public static ListCursor ParseCursor(string text) =>
-        text.Split('.') is [var id, var key] && Point(id) is { } origin && Base64Url.IsValid(key)
+        text.Split('.') is [var id, var key] && ParseResumePoint(id) is { } origin && Base64Url.IsValid(key)
             ? new ListCursor(origin, Base64Url.DecodeFromChars(key))
-            : throw KvRequest.Invalid("malformed cursor; send the next_cursor of the previous page unchanged");
+            : throw KvHttpRequest.InvalidArgumentError("malformed cursor; send the next_cursor of the previous page unchanged");
 
-    private static ResumePoint? Point(string text)
+    private static WatchResumePoint? ParseResumePoint(string text)
     {
         UInt128 hash = 0;
         return text.Split('-') is [var history, var incarnation, var chain, var revision, var skip]
             && Guid.TryParseExact(history, "N", out Guid id)
             && (chain == "" || UInt128.TryParse(chain, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out hash))
-            && long.TryParse(incarnation, out long number) && long.TryParse(revision, out long next) && next > 0
-            && int.TryParse(skip, out int sent)
-            ? new ResumePoint(new Incarnation(id, number), new WatchStart(next, sent, chain == "" ? null : new ChainHash(hash)))
+            && long.TryParse(incarnation, out long number) && long.TryParse(revision, out long nextRevision) && nextRevision > 0
+            && int.TryParse(skip, out int skipCount)
+            ? new WatchResumePoint(
+                new Incarnation(id, number), new WatchStart(nextRevision, skipCount, chain == "" ? null : new ChainHash(hash)))
             : null;
     }
 }

@@ -11,7 +11,7 @@ namespace Regatta.Api.Http.Kv;
 [JsonConverter(typeof(Converter))]
 internal sealed class Utf8Text
 {
-    private static readonly SearchValues<byte> Controls =
+    private static readonly SearchValues<byte> ControlCharacters =
         SearchValues.Create([.. Enumerable.Range(0, ' ').Except(['\t', '\n', '\r']).Append(0x7F).Select(static code => (byte)code)]);
 
     private readonly ReadOnlyMemory<byte> _bytes;
@@ -20,7 +20,7 @@ internal sealed class Utf8Text
 
     /// <returns>Null if the bytes are binary data rather than text.</returns>
     public static Utf8Text? Of(ReadOnlyMemory<byte> bytes) =>
-        !bytes.Span.ContainsAny(Controls) && Utf8.IsValid(bytes.Span) ? new(bytes) : null;
+        !bytes.Span.ContainsAny(ControlCharacters) && Utf8.IsValid(bytes.Span) ? new(bytes) : null;
 
     /// <summary>
     /// Writes the string in segments to save memory: the JSON writer needs a buffer six times the size of the text that it escapes.

@@ -7,30 +7,30 @@ using Regatta.Cli.Output;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>Prints changes in batches as they are found, so that there can be any number of them. Use it once.</summary>
-internal sealed class DiffPrinter(Invocation run, KeyFolder folder)
+internal sealed class DiffPrinter(CommandInvocation run, KeyFolder folder)
 {
-    private const int BatchChanges = 1000;
-    private const int BatchBytes = 4 << 20;
+    private const int MaxBatchChanges = 1000;
+    private const int MaxBatchBytes = 4 << 20;
 
-    private readonly long[] _counts = new long[Enum.GetValues<ChangeKind>().Length];
-    private readonly List<Change> _batch = [];
+    private readonly long[] _countsByChangeKind = new long[Enum.GetValues<ChangeKind>().Length];
+    private readonly List<KeyDiff> _batch = [];
 
     public bool HasChanges { get; private set; }
 
-    public string Summary => ChangeReport.Summarize(kind => _counts[(int)kind]);
+    public string ChangeCountsText => KeyDiffReport.FormatChangeCounts(kind => _countsByChangeKind[(int)kind]);
 
     /// <param name="changes">The changes, in key order.</param>
     /// <param name="keysRead">Returns how far the comparison is. Called concurrently.</param>
     /// <param name="token">Interrupts the comparison.</param>
-    public async Task PrintAsync(IAsyncEnumerable<Change> changes, Func<long> keysRead, CancellationToken token)
+    public async Task PrintAsync(IAsyncEnumerable<KeyDiff> changes, Func<long> keysRead, CancellationToken token)
     {
-        await using IAsyncEnumerator<Change> next = changes.GetAsyncEnumerator(token);
+        await using IAsyncEnumerator<KeyDiff> enumerator = changes.GetAsyncEnumerator(token);
         // A bar and the output cannot share a terminal, so there the bar shows only between batches.
         await (run.Context.OutputIsTerminal
-            ? PrintAllAsync(() => ShowAsync(() => FillAsync(next)))
-            : ShowAsync(() => PrintAllAsync(() => FillAsync(next))));
+            ? PrintAllAsync(() => WithProgressAsync(() => FillBatchAsync(enumerator)))
+            : WithProgressAsync(() => PrintAllAsync(() => FillBatchAsync(enumerator))));
 
-        Task<bool> ShowAsync(Func<Task<bool>> work) => ProgressDisplay.RunAsync(
+        Task<bool> WithProgressAsync(Func<Task<bool>> work) => ProgressDisplay.RunAsync(
             run.Context, () => string.Create(CultureInfo.InvariantCulture, $"{keysRead():N0} keys compared"), work);
     }
 
@@ -39,8 +39,8 @@ internal sealed class DiffPrinter(Invocation run, KeyFolder folder)
         for (bool hasMore = true; hasMore; _batch.Clear())
         {
             hasMore = await fill();
-            ChangeReport report = new(run, folder, _batch);
-            if (run.Format() == OutputFormat.Json)
+            KeyDiffReport report = new(run, folder, _batch);
+            if (run.GetFormat() == OutputFormat.Json)
                 await run.Context.PrintAsync(output => WriteJson(output, report, isLast: !hasMore));
             else if (_batch.Count > 0 || !HasChanges)
                 await report.PrintAsync();
@@ -50,21 +50,21 @@ internal sealed class DiffPrinter(Invocation run, KeyFolder folder)
     }
 
     /// <returns>False if the changes have ended.</returns>
-    private async Task<bool> FillAsync(IAsyncEnumerator<Change> changes)
+    private async Task<bool> FillBatchAsync(IAsyncEnumerator<KeyDiff> changes)
     {
-        for (long bytes = 0; _batch.Count < BatchChanges && bytes < BatchBytes;)
+        for (long bytes = 0; _batch.Count < MaxBatchChanges && bytes < MaxBatchBytes;)
         {
             if (!await changes.MoveNextAsync())
                 return false;
-            Change change = changes.Current;
+            KeyDiff change = changes.Current;
             _batch.Add(change);
-            _counts[(int)change.Kind]++;
-            bytes += change.Key.Length + (change.Old?.Length ?? 0) + (change.New?.Length ?? 0);
+            _countsByChangeKind[(int)change.Kind]++;
+            bytes += change.Key.Length + (change.OldValue?.Length ?? 0) + (change.NewValue?.Length ?? 0);
         }
         return true;
     }
 
-    private void WriteJson(OutputSink output, ChangeReport report, bool isLast)
+    private void WriteJson(BufferedOutput output, KeyDiffReport report, bool isLast)
     {
         if (!HasChanges)
             output.Write("["u8);
@@ -72,7 +72,7 @@ internal sealed class DiffPrinter(Invocation run, KeyFolder folder)
         {
             if (HasChanges || index > 0)
                 output.Write(","u8);
-            Records.WriteJsonObject(output, ChangeReport.Columns, row);
+            ResultPrinter.WriteJsonObject(output, KeyDiffReport.OutputColumns, row);
         }
         if (isLast)
             output.WriteLine("]");

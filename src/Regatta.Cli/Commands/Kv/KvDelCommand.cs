@@ -6,74 +6,74 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary><c>regatta kv del</c>: deletes a key or a range of keys.</summary>
 internal static class KvDelCommand
 {
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
-        Flag previous = new("--prev-kv", "Print the deleted keys and values, and how many there were.");
+        Flag prevKv = new("--prev-kv", "Print the deleted keys and values, and how many there were.");
         Flag count = new("--count", "Print how many keys were deleted, even for a single key.");
         Command command = new("del",
             "Delete a key or a range of keys. Succeeds even if there is nothing to delete. For a range, shows a plan and asks for "
                 + "confirmation first. A range with too many keys for one revision is deleted in parts, after a second confirmation.")
         {
-            previous, count, common.Message, common.Session,
+            prevKv, count, common.WriteMessageOption, common.SessionFileOption,
         };
-        KeyOptions selection = new(command, isReading: false);
-        SiteWait sites = new(command);
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+        KeySelectionOptions keyOptions = new(command, isReadOnly: false);
+        SiteWaiter siteWait = new(command);
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            KeySelection keys = selection.Select(run);
-            await sites.CheckAsync(run, token);
+            KeySelection keys = keyOptions.GetSelection(run);
+            await siteWait.ValidateOptionsAsync(run, token);
             DeleteRangeRequest request = new()
             {
-                Table = run.TableBytes,
+                Table = run.TableNameUtf8,
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
-                PrevKv = run.Get(previous),
+                PrevKv = run.Get(prevKv),
                 Count = run.Get(count),
             };
             DeleteRangeResponse? reply = keys.RangeEnd.IsEmpty && !confirmation.IsDryRun(run)
                 ? await run.Client.Kv.DeleteRangeAsync(request, token)
-                : await TableSession.RunAsync(
+                : await TableReplacementGuard.RunAsync(
                     run, "the delete", "check the table's new content before you run the command again", PlanAndDeleteAsync, token);
             if (reply is null)
                 return;
-            WriteReply reported = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);
-            await run.Context.PrintAsync(output => reported.Write(output, run.Format()));
-            await sites.WaitAsync(run, reply.Header, token);
+            WriteResultPrinter result = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);
+            await run.Context.PrintAsync(output => result.Write(output, run.GetFormat()));
+            await siteWait.WaitAsync(run, reply.Header, token);
 
-            async Task<DeleteRangeResponse?> PlanAndDeleteAsync(Session session, CancellationToken ending)
+            async Task<DeleteRangeResponse?> PlanAndDeleteAsync(Session session, CancellationToken sessionAborted)
             {
-                KeyCount planned =
-                    await KeyCount.ReadAsync(run, run.Connection with { Session = session }, run.Table, keys, Consistency.Global, ending);
-                if (!await confirmation.ConfirmAsync(run, [.. Plan(run.Table, planned)], run.Table, ending))
+                AffectedKeyCount keyCount =
+                    await AffectedKeyCount.ReadAsync(
+                        run, run.Connection with { Session = session }, run.Table, keys, Consistency.Global, sessionAborted);
+                if (!await confirmation.ConfirmAsync(run, [.. DescribePlan(run.Table, keyCount)], run.Table, sessionAborted))
                     return null;
                 // Counting the deleted keys requires read permission, which the user may lack.
-                request.Count |= !planned.IsDenied;
-                using RegattaClient client = new(LongCall.ForSteps(run) with { Session = session });
-                return await DeleteAsync(run, client, request, confirmation, ending);
+                request.Count |= !keyCount.IsPermissionDenied;
+                using RegattaClient client = new(LongRunningCall.WithStepTimeout(run) with { Session = session });
+                return await DeleteAsync(run, client, request, confirmation, sessionAborted);
             }
         });
     }
 
-    private static IEnumerable<string> Plan(string table, KeyCount keys)
+    private static IEnumerable<string> DescribePlan(string table, AffectedKeyCount keys)
     {
         yield return $"delete from table {table}: {keys}";
-        if (keys.Count > RangeDeletion.MaxPartKeys)
+        if (keys.Count > BatchedRangeDelete.MaxBatchKeys)
             yield return "if the node refuses so many keys in one revision, they are deleted in parts, which is not atomic";
     }
 
     private static async Task<DeleteRangeResponse> DeleteAsync(
-        Invocation run, RegattaClient client, DeleteRangeRequest request, Confirmation confirmation, CancellationToken token)
+        CommandInvocation run, RegattaClient client, DeleteRangeRequest request, ConfirmationPrompt confirmation, CancellationToken token)
     {
         try
         {
             return await client.Kv.DeleteRangeAsync(request, token);
         }
         // Finding the parts needs the right to read, as counting does.
-        catch (RegattaException e) when (RangeDeletion.IsTooLarge(e) && request is { Count: true, PrevKv: false })
+        catch (RegattaException e) when (BatchedRangeDelete.IsTooLarge(e) && request is { Count: true, PrevKv: false })
         {
             string[] plan =
             [
@@ -81,7 +81,7 @@ internal static class KvDelCommand
                 "this is not atomic: readers see a partly deleted range, and only a backup brings the keys back",
             ];
             await confirmation.ConfirmAsync(run, plan, run.Table, token);
-            return await new RangeDeletion(run, client, request).RunAsync(token);
+            return await new BatchedRangeDelete(run, client, request).RunAsync(token);
         }
     }
 }

@@ -6,36 +6,35 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary><c>regatta kv get</c>: prints the value of a key, or the keys and values of a range.</summary>
 internal static class KvGetCommand
 {
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Command command = new("get",
             "Print the value of a key, or the keys and values of a range of any size at one revision. Exits with 3 if nothing is found.");
-        KeyOptions keys = new(command, isReading: true);
+        KeySelectionOptions keys = new(command, isReadOnly: true);
         RangeOptions range = new(command);
-        ReadOptions reading = new(command, common, "local");
-        return common.Runs(command, async (run, token) =>
+        ReadConsistencyOptions readOptions = new(command, common, "local");
+        return common.SetAction(command, async (run, token) =>
         {
-            RangeRequest request = range.Request(run, keys.Select(run), reading.Request(run, Consistency.Local));
-            KeyValueParts view = range.View(run);
-            KeyValuePrinter printer = new(new OutputSink(run.Context.Output), run.Format(), view);
+            RangeRequest request = range.CreateRequest(run, keys.GetSelection(run), readOptions.CreateRequest(run, Consistency.Local));
+            RangePrintMode view = range.GetPrintMode(run);
+            KeyValuePrinter printer = new(new BufferedOutput(run.Context.Output), run.GetFormat(), view);
             ClientOptions options = run.Connection with { Answered = printer.SetProvenance };
             if (view.CountOnly)
             {
-                await printer.PageAsync(await KeyCount.CountAsync(run, options, request, token), token);
-                await printer.EndAsync(token);
+                await printer.PrintPageAsync(await AffectedKeyCount.CountAsync(run, options, request, token), token);
+                await printer.CompleteAsync(token);
                 return ExitCode.Ok;
             }
             using RegattaClient client = new(options);
-            if (run.Format() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly)
+            if (run.GetFormat() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly)
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);
-                return reply.Kvs.Count > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : NotFound(run, request);
+                return reply.Kvs.Count > 0 ? await PrintValueAsync(run.Context, reply.Kvs[0].Value.Memory) : ReportNotFound(run, request);
             }
-            long found = await RangePrinter.PrintAsync(client, request, printer, token);
-            return found > 0 ? ExitCode.Ok : NotFound(run, request);
+            long keyCount = await RangePrinter.PrintAsync(client, request, printer, token);
+            return keyCount > 0 ? ExitCode.Ok : ReportNotFound(run, request);
         });
     }
 
@@ -43,13 +42,13 @@ internal static class KvGetCommand
     private static async Task<int> PrintValueAsync(CommandContext context, ReadOnlyMemory<byte> value)
     {
         if (context.OutputIsTerminal)
-            await context.PrintLineAsync(EscapedText.ForTerminal(value.Span));
+            await context.PrintLineAsync(ByteEscaping.EscapeForTerminal(value.Span));
         else
             await context.PrintAsync(output => output.WriteRaw(value.Span, newLine: true));
         return ExitCode.Ok;
     }
 
-    private static int NotFound(Invocation run, RangeRequest request)
+    private static int ReportNotFound(CommandInvocation run, RangeRequest request)
     {
         string hint = request.Key.Span switch
         {
@@ -58,7 +57,7 @@ internal static class KvGetCommand
             _ => "",
         };
         run.Warn(request.RangeEnd.IsEmpty
-            ? $"{EscapedText.Of(request.Key.Span)} is not in table {run.Table}"
+            ? $"{ByteEscaping.Escape(request.Key.Span)} is not in table {run.Table}"
             : $"table {run.Table} has no key in this range", hint);
         return ExitCode.NotFound;
     }

@@ -6,13 +6,12 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary><c>regatta kv history</c>: shows who changed a key and when.</summary>
 internal static class KvHistoryCommand
 {
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> key = new("KEY", "The key.");
-        Flag escaped = BytesArgument.MakeEscapedOption();
+        Flag escaped = BytesArgument.CreateEscapedOption();
         Command command = new(
             "history",
             "Show who changed a key, when and why, oldest change first. History goes back as far as the table's changelog. "
@@ -20,29 +19,29 @@ internal static class KvHistoryCommand
         {
             key, escaped,
         };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
-            OutputFormat format = run.Format(OutputFormat.Table);
+            OutputFormat format = run.GetFormat(OutputFormat.Table);
             KeyHistoryRequest request = new()
             {
-                Table = run.TableBytes,
+                Table = run.TableNameUtf8,
                 Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)),
             };
-            List<object?[]> rows = await LongCall.RunAsync(run, "searching the changelog", async client =>
+            List<object?[]> rows = await LongRunningCall.RunAsync(run, "searching the changelog", async client =>
                 await client.History.KeyAsync(request, token)
-                    .SelectMany(page => page.Changes.Select(change => Row(change, format))).ToListAsync(token));
+                    .SelectMany(page => page.Changes.Select(change => ToRow(change, format))).ToListAsync(token));
             await run.PrintRowsAsync(["revision", "time", "author", "change", "value", "message"], rows);
             return rows.Count > 0 ? ExitCode.Ok : ExitCode.NotFound;
         });
     }
 
-    private static object?[] Row(KeyChange change, OutputFormat format) =>
+    private static object?[] ToRow(KeyChange change, OutputFormat format) =>
     [
         change.Revision,
-        change.TimeMs > 0 ? Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs)) : null,
+        change.TimeMs > 0 ? ResultPrinter.FormatTime(DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs)) : null,
         change.Author.Length > 0 ? change.Author : null,
         change.Kv is null ? "delete" : "put",
-        Records.ValueCell(change.Kv?.Value, format),
+        ResultPrinter.TruncateValue(change.Kv?.Value, format),
         change.Message.Length > 0 ? change.Message : null,
     ];
 }

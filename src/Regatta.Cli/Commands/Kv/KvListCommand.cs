@@ -13,27 +13,28 @@ namespace Regatta.Cli.Commands.Kv;
 /// <summary><c>regatta kv list</c>: lists one level of keys, treating the slash as a folder separator.</summary>
 internal static class KvListCommand
 {
-    private const byte Separator = (byte)'/';
-    private const int PageKeys = 1000;
+    private const byte FolderSeparator = (byte)'/';
+    private const int PageSize = 1000;
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string?> folder = new("FOLDER", "The folder; by default, the top level.") { Arity = ArgumentArity.ZeroOrOne };
-        Flag escaped = BytesArgument.MakeEscapedOption();
+        Flag escaped = BytesArgument.CreateEscapedOption();
         Command command = new("list", "List the keys and subfolders of a folder. A slash in a key separates folders.")
         {
             folder, escaped,
         };
-        ReadOptions reading = new(command, common, "local");
-        return common.Runs(command, async (run, token) =>
+        ReadConsistencyOptions readOptions = new(command, common, "local");
+        return common.SetAction(command, async (run, token) =>
         {
             ByteString prefix = BytesArgument.Parse(run.Get(folder) ?? "", "FOLDER", run.Get(escaped));
-            if (prefix.Span is [.., not Separator])
-                prefix = Append(prefix.Span, Separator);
-            List<ByteString> names = await ListAsync(run.Client, reading.Request(run, Consistency.Local), prefix, token).ToListAsync(token);
+            if (prefix.Span is [.., not FolderSeparator])
+                prefix = Append(prefix.Span, FolderSeparator);
+            List<ByteString> names =
+                await ListChildrenAsync(run.Client, readOptions.CreateRequest(run, Consistency.Local), prefix, token).ToListAsync(token);
             if (names.Count == 0 && !prefix.IsEmpty)
                 throw new CommandException(
-                    ExitCode.NotFound, $"table {run.Table} has no keys that start with {EscapedText.Of(prefix.Span)}");
+                    ExitCode.NotFound, $"table {run.Table} has no keys that start with {ByteEscaping.Escape(prefix.Span)}");
             await run.PrintRowsAsync(["key"], names.Select(static name => (object[])[name]), OutputFormat.Simple);
         });
     }
@@ -42,18 +43,18 @@ internal static class KvListCommand
     /// Lists the keys and subfolders directly under a prefix, in order. Uses several requests to skip over large folders, so the result is
     /// not a snapshot of one revision.
     /// </summary>
-    public static async IAsyncEnumerable<ByteString> ListAsync(
+    public static async IAsyncEnumerable<ByteString> ListChildrenAsync(
         RegattaClient client, RangeRequest read, ByteString prefix, [EnumeratorCancellation] CancellationToken token)
     {
         KeySelection keys = KeySelection.Prefix(prefix);
-        RangeRequest request = new(read) { Key = keys.Key, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageKeys };
+        RangeRequest request = new(read) { Key = keys.Key, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageSize };
         ByteString last = ByteString.Empty;
-        for (bool more = true; more;)
+        for (bool hasMore = true; hasMore;)
         {
             RangeResponse page = await client.Kv.RangeAsync(request, token);
             foreach (KeyValue pair in page.Kvs)
             {
-                int slash = pair.Key.Span[prefix.Length..].IndexOf(Separator);
+                int slash = pair.Key.Span[prefix.Length..].IndexOf(FolderSeparator);
                 ByteString name = slash < 0 ? pair.Key : ByteString.CopyFrom(pair.Key.Span[..(prefix.Length + slash + 1)]);
                 if (name != last)
                     yield return last = name;
@@ -62,9 +63,9 @@ internal static class KvListCommand
                 request.Key = slash < 0 ? name : KeySelection.Prefix(name).RangeEnd;
             }
 
-            if (page is { More: true, Kvs: [var only] } && only.Key == request.Key)
+            if (page is { More: true, Kvs: [var singlePair] } && singlePair.Key == request.Key)
                 request.Key = Append(last.Span, 0);
-            more = page.More;
+            hasMore = page.More;
         }
     }
 

@@ -7,10 +7,9 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary><c>regatta kv put</c>: writes one key.</summary>
 internal static class KvPutCommand
 {
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> key = new("KEY", "The key.");
         Positional<string?> value = new("VALUE",
@@ -19,9 +18,9 @@ internal static class KvPutCommand
         Flag edit = new("--edit",
             "Instead of VALUE, edit the current value in $VISUAL or $EDITOR. If someone else changes the key while you edit, nothing is "
                 + "written and your text is kept in a file.");
-        Flag previous = new("--prev-kv", "Print the previous value.");
+        Flag prevKv = new("--prev-kv", "Print the previous value.");
         Flag literal = new("--literal", "Use VALUE as it is, even if it is - or starts with @.");
-        Flag escaped = BytesArgument.MakeEscapedOption();
+        Flag escaped = BytesArgument.CreateEscapedOption();
         ValueOption<string?> ttl = new("--ttl", "DURATION", "Delete the key after this time (at least 2s) unless it is written again.");
         ValueOption<string?> lease = new("--lease", "LEASE", "Delete the key when this lease ends. See `regatta lease`.");
         ValueOption<long?> ifRevision = new("--if-revision", "REVISION",
@@ -29,62 +28,64 @@ internal static class KvPutCommand
         Flag ifAbsent = new("--if-absent", "Write only if the key does not exist.");
         Command command = new("put", "Write a key. Exits with code 1 if the condition of --if-revision or --if-absent is false.")
         {
-            key, value, edit, ifRevision, ifAbsent, ttl, lease, previous, literal, escaped, common.Message, common.Session,
+            key, value, edit, ifRevision, ifAbsent, ttl, lease, prevKv, literal, escaped, common.WriteMessageOption,
+            common.SessionFileOption,
         };
-        SiteWait sites = new(command);
+        SiteWaiter siteWait = new(command);
         command.Validators.Add(result =>
         {
             Option[] exclusive = [edit, ifRevision, ifAbsent, ttl, lease];
-            Option[] given = [.. exclusive.Where(one => result.GetResult(one) is { Implicit: false })];
-            if (given is [var first, var second, ..] && first != ttl)
+            Option[] specifiedOptions = [.. exclusive.Where(option => result.GetResult(option) is { Implicit: false })];
+            if (specifiedOptions is [var first, var second, ..] && first != ttl)
                 result.AddError($"{first.Name} cannot be combined with {second.Name}");
         });
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
             if (run.Get(edit) == run.Get(value) is not null)
-                throw CommandException.Usage("specify either VALUE or --edit (which opens an editor)");
-            ByteString bytes = await ValueAsync(run.Get(value) ?? "", run.Get(literal), run.Get(escaped), run.Context, token);
+                throw CommandException.UsageError("specify either VALUE or --edit (which opens an editor)");
+            ByteString bytes = await ReadValueAsync(run.Get(value) ?? "", run.Get(literal), run.Get(escaped), run.Context, token);
             PutRequest request = new()
             {
-                Table = run.TableBytes,
+                Table = run.TableNameUtf8,
                 Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)),
                 Value = bytes,
-                PrevKv = run.Get(previous),
-                Lease = run.Get(lease) is { } id ? LeaseId.Parse(id) : 0,
-                TtlSeconds = run.Get(ttl) is { } duration ? LeaseId.Seconds(duration, "--ttl") : 0,
+                PrevKv = run.Get(prevKv),
+                Lease = run.Get(lease) is { } id ? LeaseArguments.ParseId(id) : 0,
+                TtlSeconds = run.Get(ttl) is { } duration ? LeaseArguments.ParseTtlSeconds(duration, "--ttl") : 0,
             };
-            await sites.CheckAsync(run, token);
-            WriteReply? reply = run.Get(edit)
+            await siteWait.ValidateOptionsAsync(run, token);
+            WriteResultPrinter? reply = run.Get(edit)
                 ? await ValueEditor.EditAsync(run, request.Key, request.PrevKv, token)
                 : await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
             if (reply is null)
                 return;
-            await run.Context.PrintAsync(output => reply.Write(output, run.Format()));
-            await sites.WaitAsync(run, reply.Header, token);
+            await run.Context.PrintAsync(output => reply.Write(output, run.GetFormat()));
+            await siteWait.WaitAsync(run, reply.Header, token);
         });
     }
 
-    private static async Task<WriteReply> PutAsync(Invocation run, PutRequest request, long? ifRevision, CancellationToken token)
+    private static async Task<WriteResultPrinter> PutAsync(
+        CommandInvocation run, PutRequest request, long? ifRevision, CancellationToken token)
     {
-        if (ifRevision is { } expected)
+        if (ifRevision is { } modRevision)
         {
-            using ConditionalWrite write = new(run, request.Key);
-            return await write.WriteAsync(expected, request.Value, request.PrevKv, token);
+            using KeyCompareAndSwap write = new(run, request.Key);
+            return await write.WriteAsync(modRevision, request.Value, request.PrevKv, token);
         }
 
         PutResponse reply = await run.Client.Kv.PutAsync(request, token);
-        return new WriteReply(reply.Header, null, reply.PrevKv is { } pair ? [pair] : []);
+        return new WriteResultPrinter(reply.Header, null, reply.PrevKv is { } pair ? [pair] : []);
     }
 
     /// <summary>Reads a VALUE argument: the text itself, - for standard input, or @FILE.</summary>
-    public static async Task<ByteString> ValueAsync(
+    public static async Task<ByteString> ReadValueAsync(
         string text, bool literal, bool escaped, CommandContext context, CancellationToken token)
     {
         if (!literal && text == "-")
             return await ByteString.FromStreamAsync(context.Input, token);
         if (literal || !text.StartsWith('@'))
             return BytesArgument.Parse(text, "VALUE", escaped);
-        await using FileStream file = UserFile.OpenRead(text[1..]);
+        await using FileStream file = FileArgumentReader.OpenRead(text[1..]);
         return await ByteString.FromStreamAsync(file, token);
     }
 }

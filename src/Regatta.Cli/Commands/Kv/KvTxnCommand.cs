@@ -7,7 +7,6 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary><c>regatta kv txn</c>: parses a transaction from text and runs it.</summary>
 internal static class KvTxnCommand
 {
     /// <summary>The example transaction shown by --help and in docs/reference/cli.md. A test checks that it parses.</summary>
@@ -25,39 +24,39 @@ internal static class KvTxnCommand
         get lock
         """;
 
-    public static Command Create(CommonOptions common)
+    public static Command Create(CommonCliOptions common)
     {
         Positional<string> file = new("FILE", "File with the transaction; - is standard input.") { DefaultValueFactory = _ => "-" };
         Command command = new("txn",
             "Run a transaction: the success operations if all compares are true, otherwise the failure operations. "
                 + "For example:\n\n" + Example)
             {
-                file, common.Message, common.Session,
+                file, common.WriteMessageOption, common.SessionFileOption,
             };
-        return common.Runs(command, async (run, token) =>
+        return common.SetAction(command, async (run, token) =>
         {
-            TxnRequest request = TxnText.Parse(await ReadAsync(run.Get(file), run.Context, token), run.Table);
+            TxnRequest request = TxnParser.Parse(await ReadTxnTextAsync(run.Get(file), run.Context, token), run.Table);
             TxnResponse reply = await run.Client.Kv.TxnAsync(request, token);
-            await run.Context.PrintAsync(output => new TxnReply(request, reply).Write(output, run.Format()));
+            await run.Context.PrintAsync(output => new TxnResponsePrinter(request, reply).Write(output, run.GetFormat()));
         });
     }
 
-    private static async Task<string> ReadAsync(string file, CommandContext context, CancellationToken token)
+    private static async Task<string> ReadTxnTextAsync(string file, CommandContext context, CancellationToken token)
     {
         // Reject invalid UTF-8. The default decoder would replace the invalid bytes, silently changing a key or value.
-        UTF8Encoding strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
+        UTF8Encoding strictUtf8 = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
         if (file == "-" && context.InputIsTerminal)
-            await context.Error.WriteLineAsync("reading the transaction from the terminal; end it with Ctrl-D");
+            await context.StandardError.WriteLineAsync("reading the transaction from the terminal; end it with Ctrl-D");
         try
         {
             using StreamReader reader = file == "-"
-                ? new StreamReader(context.Input, strict, leaveOpen: true)
-                : new StreamReader(UserFile.OpenRead(file), strict);
+                ? new StreamReader(context.Input, strictUtf8, leaveOpen: true)
+                : new StreamReader(FileArgumentReader.OpenRead(file), strictUtf8);
             return await reader.ReadToEndAsync(token);
         }
         catch (DecoderFallbackException)
         {
-            throw CommandException.Usage(
+            throw CommandException.UsageError(
                 "the text of the transaction is not UTF-8", "save it as UTF-8, and write binary bytes as \\xNN within double quotes");
         }
     }

@@ -11,18 +11,18 @@ internal static class RangePrinter
     /// <summary>Prints the range, and returns the number of keys found.</summary>
     public static async Task<long> PrintAsync(RegattaClient client, RangeRequest request, KeyValuePrinter printer, CancellationToken token)
     {
-        long found = 0;
-        await foreach (RangeResponse page in Pages(client, request, token))
+        long keyCount = 0;
+        await foreach (RangeResponse page in ReadPagesAsync(client, request, token))
         {
-            found += page.Kvs.Count;
-            await printer.PageAsync(page, token);
+            keyCount += page.Kvs.Count;
+            await printer.PrintPageAsync(page, token);
         }
-        await printer.EndAsync(token);
-        return found;
+        await printer.CompleteAsync(token);
+        return keyCount;
     }
 
     // A single key needs only one response. A range is streamed in pages that are all from the same revision.
-    private static async IAsyncEnumerable<RangeResponse> Pages(
+    private static async IAsyncEnumerable<RangeResponse> ReadPagesAsync(
         RegattaClient client, RangeRequest request, [EnumeratorCancellation] CancellationToken token)
     {
         if (request.RangeEnd.IsEmpty)

@@ -12,38 +12,38 @@ namespace Regatta.Cli.Commands.Kv;
 internal static class ValueEditor
 {
     /// <returns>The result of the write, or null if the user left the value unchanged.</returns>
-    public static async Task<WriteReply?> EditAsync(Invocation run, ByteString key, bool wantPrevious, CancellationToken token)
+    public static async Task<WriteResultPrinter?> EditAsync(CommandInvocation run, ByteString key, bool prevKv, CancellationToken token)
     {
-        using ConditionalWrite write = new(run, key);
+        using KeyCompareAndSwap write = new(run, key);
         KeyValue? current = await write.ReadAsync(token);
-        ByteString before = current?.Value ?? ByteString.Empty;
-        if (!Utf8.IsValid(before.Span))
+        ByteString oldValue = current?.Value ?? ByteString.Empty;
+        if (!Utf8.IsValid(oldValue.Span))
             throw new CommandException(
-                ExitCode.Failed, $"cannot edit key {write.Name}: its value is not text",
+                ExitCode.Failed, $"cannot edit key {write.DisplayKey}: its value is not text",
                 "replace the value with `regatta kv put KEY @FILE`");
 
         // CreateTempSubdirectory makes the directory private, so other users cannot read the value.
         DirectoryInfo directory = Directory.CreateTempSubdirectory("regatta-edit-");
-        string file = Path.Combine(directory.FullName, FileName(write.Name));
-        await File.WriteAllBytesAsync(file, before.Memory, CancellationToken.None);
+        string file = Path.Combine(directory.FullName, GetTempFileName(write.DisplayKey));
+        await File.WriteAllBytesAsync(file, oldValue.Memory, CancellationToken.None);
         bool isSaved = false;
         try
         {
             await RunEditorAsync(run.Context, file);
-            if (Read(file, before) is var after && after == before)
+            if (ReadEditedValue(file, oldValue) is var newValue && newValue == oldValue)
             {
                 run.Warn("no changes; nothing was written");
                 return null;
             }
 
             token.ThrowIfCancellationRequested();
-            WriteReply reply = await write.WriteAsync(current?.ModRevision ?? 0, after, wantPrevious, token);
+            WriteResultPrinter reply = await write.WriteAsync(current?.ModRevision ?? 0, newValue, prevKv, token);
             isSaved = true;
             return reply;
         }
         finally
         {
-            if (isSaved || Read(file, before) == before)
+            if (isSaved || ReadEditedValue(file, oldValue) == oldValue)
                 directory.Delete(recursive: true);
             else
                 run.Warn($"your text is kept in {file}");
@@ -54,23 +54,23 @@ internal static class ValueEditor
     /// Returns the name of the temporary file. It has the same extension as the key, so that the editor picks the right syntax
     /// highlighting.
     /// </summary>
-    private static string FileName(string key) =>
+    private static string GetTempFileName(string key) =>
         Path.GetExtension(key) is { Length: > 1 and < 16 } extension && extension.Skip(1).All(char.IsAsciiLetterOrDigit)
             ? "value" + extension
             : "value.txt";
 
     /// <summary>Reads the edited file. Drops the final newline that most editors add, unless the original value ended with one.</summary>
-    private static ByteString Read(string file, ByteString before)
+    private static ByteString ReadEditedValue(string file, ByteString oldValue)
     {
-        ReadOnlySpan<byte> text = File.Exists(file) ? File.ReadAllBytes(file) : before.Span;
-        int added = before.Span.EndsWith("\n"u8) ? 0 : text.EndsWith("\r\n"u8) ? 2 : text.EndsWith("\n"u8) ? 1 : 0;
-        return ByteString.CopyFrom(text[..^added]);
+        ReadOnlySpan<byte> text = File.Exists(file) ? File.ReadAllBytes(file) : oldValue.Span;
+        int newlineLength = oldValue.Span.EndsWith("\n"u8) ? 0 : text.EndsWith("\r\n"u8) ? 2 : text.EndsWith("\n"u8) ? 1 : 0;
+        return ByteString.CopyFrom(text[..^newlineLength]);
     }
 
     /// <summary>Runs the editor through the shell, as git does, so that $VISUAL or $EDITOR can include arguments.</summary>
     private static async Task RunEditorAsync(CommandContext context, string file)
     {
-        string editor = Variable("VISUAL") ?? Variable("EDITOR") ?? Shell.DefaultEditor;
+        string editor = GetVariable("VISUAL") ?? GetVariable("EDITOR") ?? Shell.DefaultEditor;
         using Process process = Shell.Start(editor, file);
         // Do not cancel this wait, because the editor controls the terminal until it exits.
         await process.WaitForExitAsync(CancellationToken.None);
@@ -81,6 +81,6 @@ internal static class ValueEditor
                 "to use another editor, set the environment variable VISUAL");
         }
 
-        string? Variable(string name) => context.Environment.GetValueOrDefault(name) is { Length: > 0 } value ? value : null;
+        string? GetVariable(string name) => context.Environment.GetValueOrDefault(name) is { Length: > 0 } value ? value : null;
     }
 }

@@ -12,27 +12,28 @@ namespace Regatta.Cli.Commands.Releases;
 /// </summary>
 internal static class ReleaseCommands
 {
-    public static Command Create(CommonOptions common) =>
-        common.Connected(new Command("release", "Release changes to one group of sites (a ring) at a time, and stop the bad ones.")
+    public static Command Create(CommonCliOptions common) =>
+        common.WithClientOptions(new Command("release", "Release changes to one group of sites (a ring) at a time, and stop the bad ones.")
         {
-            Init(common), ReviewCommands.Start(common), ProgressCommands.Status(common),
-            StepCommands.Approve(common), StepCommands.Promote(common), StepCommands.Pause(common), StepCommands.Resume(common),
-            StepCommands.Abort(common), ReviewCommands.Rollback(common), StepCommands.Hotfix(common), ProgressCommands.Log(common),
-            Remove(common),
+            BuildInit(common), ReleaseStartCommands.BuildStart(common), ReleaseStatusCommands.BuildStatus(common),
+            ReleaseControlCommands.BuildApprove(common), ReleaseControlCommands.BuildPromote(common),
+            ReleaseControlCommands.BuildPause(common), ReleaseControlCommands.BuildResume(common),
+            ReleaseControlCommands.BuildAbort(common), ReleaseStartCommands.BuildRollback(common),
+            ReleaseControlCommands.BuildHotfix(common), ReleaseStatusCommands.BuildLog(common), BuildRemove(common),
         });
 
-    private static Command Init(CommonOptions common)
+    private static Command BuildInit(CommonCliOptions common)
     {
-        Positional<string> name = StagedTable.MakeArgument();
+        Positional<string> name = TableReleaseClient.CreateTableArgument();
         ValueOption<string> plan = new("--plan", "FILE", "YAML file with the rings, checks and guards.") { Required = true };
         Command command = new("init",
             "Turn on staged releases for a table, or replace its plan. From then on, clients read TABLE and write to TABLE@draft. "
-                + "Copies the table once per ring and once for the draft.") { name, plan, common.Message };
-        return common.Runs(command, async (run, token) =>
+                + "Copies the table once per ring and once for the draft.") { name, plan, common.WriteMessageOption };
+        return common.SetAction(command, async (run, token) =>
         {
-            StagedTable table = new(run, run.Get(name));
-            InitReleasesRequest request = new() { Table = table.Name, Plan = PlanFile.Read(run.Get(plan)) };
-            using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
+            TableReleaseClient table = new(run, run.Get(name));
+            InitReleasesRequest request = new() { Table = table.TableName, Plan = ReleasePlanParser.Read(run.Get(plan)) };
+            using RegattaClient client = LongTimeoutClientFactory.Create(run, LongTimeoutClientFactory.TableFetchTimeout);
             try
             {
                 await table.PrintAsync(await client.Releases.InitAsync(request, token));
@@ -46,29 +47,31 @@ internal static class ReleaseCommands
         });
     }
 
-    private static Command Remove(CommonOptions common)
+    private static Command BuildRemove(CommonCliOptions common)
     {
-        Positional<string> name = StagedTable.MakeArgument();
+        Positional<string> name = TableReleaseClient.CreateTableArgument();
         Flag discard = new("--discard-draft", "Proceed even if the draft has unreleased changes. They are lost.");
         Command command = new("remove",
             "Turn off staged releases. The table keeps its released content and accepts writes again. "
-                + "Prints a plan and asks for confirmation.") { name, discard, common.Message };
-        Confirmation confirmation = new(command);
-        return common.Runs(command, async (run, token) =>
+                + "Prints a plan and asks for confirmation.") { name, discard, common.WriteMessageOption };
+        ConfirmationPrompt confirmation = new(command);
+        return common.SetAction(command, async (run, token) =>
         {
-            StagedTable table = new(run, run.Get(name));
-            ReleaseStatus status = await table.RequireIdleAsync(token);
+            TableReleaseClient table = new(run, run.Get(name));
+            ReleaseStatus status = await table.RequireNoActiveReleaseAsync(token);
             string[] plan =
             [
-                $"table {table.Name} keeps release {status.Stable} and its hotfixes; writes will reach all sites at once",
-                $"delete {table.Draft}{(run.Get(discard) ? " with any unreleased changes" : "")}, the plan and all earlier releases",
+                $"table {table.TableName} keeps release {status.Stable} and its hotfixes; writes will reach all sites at once",
+                $"delete {table.DraftTableName}{(run.Get(discard) ? " with any unreleased changes" : "")}, "
+                + "the plan and all earlier releases",
                 "watches of the table end, and their clients must read it again",
             ];
-            if (!await confirmation.ConfirmAsync(run, plan, table.Name, token))
+            if (!await confirmation.ConfirmAsync(run, plan, table.TableName, token))
                 return;
-            using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
-            await client.Releases.RemoveAsync(new RemoveReleasesRequest { Table = table.Name, DiscardDraft = run.Get(discard) }, token);
-            await run.PrintFieldsAsync(("unstaged", table.Name));
+            using RegattaClient client = LongTimeoutClientFactory.Create(run, LongTimeoutClientFactory.TableFetchTimeout);
+            await client.Releases.RemoveAsync(
+                new RemoveReleasesRequest { Table = table.TableName, DiscardDraft = run.Get(discard) }, token);
+            await run.PrintFieldsAsync(("unstaged", table.TableName));
         });
     }
 }

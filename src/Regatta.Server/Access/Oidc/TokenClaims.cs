@@ -8,48 +8,51 @@ internal static class TokenClaims
 {
     public const string GoogleIssuer = "https://accounts.google.com";
 
-    private static readonly string[] Google = [GoogleIssuer, "accounts.google.com"];
+    private static readonly string[] GoogleIssuerUrls = [GoogleIssuer, "accounts.google.com"];
 
     /// <summary>Returns the values of <c>iss</c> that mean this issuer. Only Google has two.</summary>
-    public static string[] SpellingsOf(string issuer) => issuer == GoogleIssuer ? Google : [issuer];
+    public static string[] GetIssuerUrls(string issuer) => issuer == GoogleIssuer ? GoogleIssuerUrls : [issuer];
 
     /// <summary>Returns the non-empty values of a claim.</summary>
     /// <param name="claim">A name, or the path of a nested claim, such as <c>/kubernetes.io/namespace</c>.</param>
     /// <exception cref="InvalidOperationException">A claim is not valid Unicode.</exception>
-    public static IEnumerable<string> Values(JsonWebToken token, string claim) =>
+    public static IEnumerable<string> ClaimValues(JsonWebToken token, string claim) =>
         (claim.Split('/') is ["", string outer, _, ..] path
-            ? Nested(token, outer, path[2..])
-            : token.Claims.Where(one => one.Type == claim).Select(static one => one.Value)).Where(static value => value.Length > 0);
+            ? NestedClaimValues(token, outer, path[2..])
+            : token.Claims.Where(candidate => candidate.Type == claim).Select(static candidate => candidate.Value))
+            .Where(static value => value.Length > 0);
 
     /// <summary>Returns why an email address cannot name the user, or null if it can. Many issuers let users enter any address.</summary>
-    public static string? ObjectionToEmail(JsonWebToken token, string address)
+    public static string? ValidateEmail(JsonWebToken token, string address)
     {
         // Entra ID never sends email_verified. Its xms_edov says that the user's tenant owns the address's domain.
-        string[] verdicts = [.. Values(token, "email_verified"), .. Values(token, "xms_edov")];
-        if (verdicts.Length == 0 || !verdicts.All(static one => one == "1" || one.Equals("true", StringComparison.OrdinalIgnoreCase)))
+        string[] verifiedFlags = [.. ClaimValues(token, "email_verified"), .. ClaimValues(token, "xms_edov")];
+        if (verifiedFlags.Length == 0
+            || !verifiedFlags.All(static flag => flag == "1" || flag.Equals("true", StringComparison.OrdinalIgnoreCase)))
         {
             return "the issuer has not verified your email address: the token's claim 'email_verified' must be true, "
                 + "or at Entra ID the optional claim 'xms_edov'";
         }
 
         // A private Google account with a company's address stays verified after its owner has left the company.
-        return Google.Contains(token.Issuer) && !Values(token, "hd").Any() && !address.EndsWith("@gmail.com", StringComparison.Ordinal)
+        return GoogleIssuerUrls.Contains(token.Issuer) && !ClaimValues(token, "hd").Any()
+            && !address.EndsWith("@gmail.com", StringComparison.Ordinal)
             ? "Google does not manage your email address: sign in with a Google Workspace or Gmail account"
             : null;
     }
 
-    private static IEnumerable<string> Nested(JsonWebToken token, string outer, string[] path)
+    private static IEnumerable<string> NestedClaimValues(JsonWebToken token, string outer, string[] path)
     {
-        if (!token.TryGetPayloadValue(outer, out JsonElement found))
+        if (!token.TryGetPayloadValue(outer, out JsonElement element))
             return [];
         foreach (string name in path)
         {
-            if (found.ValueKind != JsonValueKind.Object || !found.TryGetProperty(name, out JsonElement inner))
+            if (element.ValueKind != JsonValueKind.Object || !element.TryGetProperty(name, out JsonElement inner))
                 return [];
-            found = inner;
+            element = inner;
         }
 
-        JsonElement[] items = found.ValueKind == JsonValueKind.Array ? [.. found.EnumerateArray()] : [found];
+        JsonElement[] items = element.ValueKind == JsonValueKind.Array ? [.. element.EnumerateArray()] : [element];
         return items.Where(static item => item.ValueKind == JsonValueKind.String).Select(static item => item.GetString()!);
     }
 }

@@ -12,8 +12,8 @@ namespace Regatta.Server.Kv.Conditional;
 /// <summary>
 /// The precondition of a conditional write: whether the key must exist, and optionally which versions of it are acceptable.
 /// </summary>
-/// <param name="Tags">The acceptable versions, as ETags (see <see cref="RecordTag"/>). Null accepts any version.</param>
-internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? Tags = null);
+/// <param name="ETags">The acceptable versions, as ETags (see <see cref="RecordETag"/>). Null accepts any version.</param>
+internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? ETags = null);
 
 /// <summary>Puts or deletes one key only if it is in the expected state. Thread-safe.</summary>
 internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, WritePipeline writes, LeaseOperations leases)
@@ -26,27 +26,27 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TxnOp operation, KeyCondition condition, long ttl)
     {
         // A missing key has mod revision 0.
-        CompareOperator toZero = condition.Exists ? CompareOperator.Greater : CompareOperator.Equal;
-        Compare compare = new(operation.Keys(), toZero, CompareTarget.ModRevision, Value: default, Number: 0);
-        access.Authorize(call, table, Commands.If(compare, operation));
-        if (condition.Tags is { } tags)
+        CompareOperator comparison = condition.Exists ? CompareOperator.Greater : CompareOperator.Equal;
+        Compare compare = new(operation.Keys(), comparison, CompareTarget.ModRevision, Value: default, Number: 0);
+        access.Authorize(call, table, Commands.ConditionalTxn(compare, operation));
+        if (condition.ETags is { } tags)
         {
-            long revision = await RevisionOfAsync(call, table, compare.Keys, tags) ?? throw Failed(condition);
+            long revision = await FindMatchingRevisionAsync(call, table, compare.Keys, tags) ?? throw ConditionFailedError(condition);
             compare = compare with { Operator = CompareOperator.Equal, Number = revision };
         }
 
-        WriteResult written = await (ttl > 0
+        WriteResult result = await (ttl > 0
             ? leases.PutWithTtlAsync(call, table, (TxnOp.Put)operation, ttl, compare)
-            : writes.ExecuteAsync(call, table, Commands.If(compare, operation)));
-        return written.Result is TxnResult { Succeeded: true } ? written : throw Failed(condition);
+            : writes.ExecuteAsync(call, table, Commands.ConditionalTxn(compare, operation)));
+        return result.Result is TxnResult { Succeeded: true } ? result : throw ConditionFailedError(condition);
     }
 
-    private static ServerException Failed(KeyCondition condition)
+    private static ServerException ConditionFailedError(KeyCondition condition)
     {
         string message = condition switch
         {
             { Exists: false } => "the key already exists; nothing was written",
-            { Tags: null } => "the key does not exist; nothing was written",
+            { ETags: null } => "the key does not exist; nothing was written",
             _ => "the key was changed or deleted since you read it; nothing was written; read it again and repeat your change",
         };
         return new ServerException(ErrorKind.ConditionFailed, message, WriteOutcome.NotApplied);
@@ -57,10 +57,10 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
     /// conditional on this revision instead.
     /// </summary>
     /// <returns>Null if the key does not exist or its ETag does not match.</returns>
-    private async Task<long?> RevisionOfAsync(Call call, ByteString table, KeyRange key, IReadOnlyList<string> tags)
+    private async Task<long?> FindMatchingRevisionAsync(Call call, ByteString table, KeyRange key, IReadOnlyList<string> tags)
     {
-        Query.Paged query = new(new RangeQuery(key, Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
-        ReadResult read = await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Global));
-        return read.Page!.Records is [var record] && tags.Contains(RecordTag.Of(record)) ? record.Header.ModRevision : null;
+        Query.Paged query = new(new RangeQuery(key, Limit: 0, KeysOnly: false, CountOnly: false), AtRevision: 0);
+        ReadResult read = await reads.ExecuteAsync(call, table, query, new FreshnessRequirement(ReadConsistency.Global));
+        return read.Page!.Records is [var record] && tags.Contains(RecordETag.Compute(record)) ? record.Header.ModRevision : null;
     }
 }

@@ -18,17 +18,17 @@ namespace Regatta.Server.Kv.Leases;
 /// The <see cref="Lessor"/> on the table's Raft leader at the leader site tracks expiry. Times are in seconds. Thread-safe.
 /// </summary>
 internal sealed class LeaseOperations(
-    Authorizer access, WritePipeline writes, Sessions sessions, Router router, IForwarder leaderSite, Lessor lessor, SiteRpc rpc,
-    ServedTables tables, SiteLeadership leadership, WriteGate gate, LeaseAccess leaseAccess, LeaderPresence leaders, ReadOnlyCheck readOnly,
-    GroupLeaders elections, ServerOptions options, TimeProvider time)
+    Authorizer access, WritePipeline writes, SessionConsistency sessions, LeaderSiteRouter router, ILeaderSiteForwarder leaderSite,
+    Lessor lessor, PeerRpcClient rpc, ServedTables tables, SiteLeadership leadership, WriteGate gate, LeaseAuthorizer leaseAccess,
+    RequireLeaderCheck leaders, ReadOnlyCheck readOnly, LeaderChangeNotifier elections, ServerOptions options, TimeProvider time)
 {
     /// <summary>The minimum TTL in seconds, as in etcd. A shorter lease could expire during a leader election.</summary>
-    private const long ShortestTtl = 2;
+    private const long MinTtlSeconds = 2;
 
-    public const long LongestTtl = 9_000_000_000;
+    public const long MaxTtlSeconds = 9_000_000_000;
 
     /// <summary>Maximum number of renewals from one stream that are batched into one request to the table's leader.</summary>
-    private const int RenewalsAtOnce = 8192;
+    private const int MaxRenewalBatch = 8192;
 
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
@@ -38,29 +38,29 @@ internal sealed class LeaseOperations(
     /// <param name="ttl">The TTL in seconds. Values below 2 are raised to 2.</param>
     public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(Call call, ByteString table, long id, long ttl)
     {
-        if (ttl > LongestTtl)
-            throw new ServerException(ErrorKind.LeaseTtlTooLarge, $"ttl_seconds must be at most {LongestTtl}");
+        if (ttl > MaxTtlSeconds)
+            throw new ServerException(ErrorKind.LeaseTtlTooLarge, $"ttl_seconds must be at most {MaxTtlSeconds}");
         try
         {
-            return await OnceAsync();
+            return await GrantOnceAsync();
         }
         catch (ServerException e) when (id == 0 && e.Error.Kind == ErrorKind.ProposalLost)
         {
             // Retry with a new id, because etcd clients expect a grant to survive a leader change. If the first attempt did create a lease,
             // that lease expires unused.
-            return await OnceAsync();
+            return await GrantOnceAsync();
         }
 
-        async Task<(ReplyHeader, long, long)> OnceAsync()
+        async Task<(ReplyHeader, long, long)> GrantOnceAsync()
         {
-            GrantLeaseCommand grant = new(id != 0 ? id : Random.Shared.NextInt64(1, long.MaxValue), Math.Max(ttl, ShortestTtl));
+            GrantLeaseCommand grant = new(id != 0 ? id : Random.Shared.NextInt64(1, long.MaxValue), Math.Max(ttl, MinTtlSeconds));
             return ((await writes.ExecuteAsync(call, table, grant)).Header, grant.Id, grant.Ttl);
         }
     }
 
     /// <summary>Ends a lease and deletes its keys.</summary>
     public async Task<ReplyHeader> RevokeAsync(Call call, ByteString table, long id) =>
-        (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, Term: 0, Granted: 0))).Header;
+        (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, Term: 0, GrantIndex: 0))).Header;
 
     /// <summary>
     /// Grants a new lease and puts a key with it. The put is validated first, so that an invalid put creates no lease. A follower site
@@ -71,33 +71,36 @@ internal sealed class LeaseOperations(
     {
         TableCommand withoutLease = Commands.Put(put);
         access.Authorize(call, table, withoutLease);
-        Validation.ThrowOnForm(table, withoutLease);
-        if (!router.Forwards(call))
-            Validation.ThrowOnLimits(withoutLease, options.LimitsOf(table.ToStringUtf8()));
+        RequestValidation.ThrowIfMalformed(table, withoutLease);
+        if (!router.MustForward(call))
+            RequestValidation.ThrowIfOverLimits(withoutLease, options.LimitsOf(table.ToStringUtf8()));
         (_, long lease, _) = await GrantAsync(call, table, id: 0, ttl);
         TxnOp.Put leased = put with { Lease = lease };
-        return await writes.ExecuteAsync(call, table, condition is { } compare ? Commands.If(compare, leased) : Commands.Put(leased));
+        return await writes.ExecuteAsync(
+            call, table, condition is { } compare ? Commands.ConditionalTxn(compare, leased) : Commands.Put(leased));
     }
 
     /// <summary>Renews leases, resetting each to its full TTL.</summary>
     /// <param name="ids">The lease ids. Must not be empty.</param>
-    /// <param name="patience">Cancel this token to stop waiting for the table's Raft leader before the call's deadline.</param>
-    public async Task<LeaseRenewals> RenewAsync(Call call, ByteString table, IReadOnlyList<long> ids, CancellationToken patience = default)
+    /// <param name="cancellationToken">Cancel this token to stop waiting for the table's Raft leader before the call's deadline.</param>
+    public async Task<LeaseRenewals> RenewAsync(
+        Call call, ByteString table, IReadOnlyList<long> ids, CancellationToken cancellationToken = default)
     {
-        long asked = time.GetTimestamp();
-        LeaseRenewals renewed = await RunAsync(
-            call, table, RequiredAccess.Any(AccessRights.Write, table.ToStringUtf8()),
-            async (here, deadline) =>
+        long startedAt = time.GetTimestamp();
+        LeaseRenewals renewals = await RunAsync(
+            call, table, RequiredAccess.OnAnyKey(AccessRights.Write, table.ToStringUtf8()),
+            async (served, deadline) =>
             {
-                IReadOnlyList<long> allowed = await leaseAccess.RenewableAsync(call, here, ids, deadline);
-                using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, patience);
-                TimeSpan[] left = await LeftAsync(here, allowed, renews: true, waiting.Token);
-                return new LeaseRenewals(here.Header(), [.. left.Select(static one => (long)Math.Ceiling(one.TotalSeconds))]);
+                IReadOnlyList<long> allowed = await leaseAccess.GetRenewableAsync(call, served, ids, deadline);
+                using CancellationTokenSource cancellation =
+                    CancellationTokenSource.CreateLinkedTokenSource(deadline.Token, cancellationToken);
+                TimeSpan[] remaining = await GetRemainingAsync(served, allowed, renews: true, cancellation.Token);
+                return new LeaseRenewals(served.Header(), [.. remaining.Select(static ttl => (long)Math.Ceiling(ttl.TotalSeconds))]);
             },
             (forwarded, deadline) => leaderSite.RenewLeasesAsync(forwarded, ids, deadline));
         // Subtract the duration of the call, because the client counts the TTL from when it receives the reply.
-        long passed = call.IsFromSite ? 0 : (long)time.GetElapsedTime(asked).TotalSeconds;
-        return renewed with { Ttls = [.. renewed.Ttls.Select(ttl => ttl == 0 ? 0 : Math.Max(1, ttl - passed))] };
+        long elapsedSeconds = call.IsFromSite ? 0 : (long)time.GetElapsedTime(startedAt).TotalSeconds;
+        return renewals with { Ttls = [.. renewals.Ttls.Select(ttl => ttl == 0 ? 0 : Math.Max(1, ttl - elapsedSeconds))] };
     }
 
     /// <summary>
@@ -112,13 +115,15 @@ internal sealed class LeaseOperations(
     {
         // Ignore the client's require-leader flag at a follower site, which forwards renewals and needs no local Raft leader. etcd's Go
         // client sets that flag on every keep-alive stream.
-        return leadership.Leads ? leaders.WhileLedAsync(call, table, ServeAsync, cancellationToken) : ServeAsync(cancellationToken);
+        return leadership.IsLeaderSite
+            ? leaders.ServeWhileHasLeaderAsync(call, table, ServeAsync, cancellationToken)
+            : ServeAsync(cancellationToken);
 
         async Task ServeAsync(CancellationToken token)
         {
-            Channel<long> received = Channel.CreateBounded<long>(RenewalsAtOnce);
-            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
-            Task receiving = ReceiveAsync(receive, received.Writer, ending.Token);
+            Channel<long> received = Channel.CreateBounded<long>(MaxRenewalBatch);
+            using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(token);
+            Task receiving = ReceiveAsync(receive, received.Writer, cancellation.Token);
             try
             {
                 await RenewAllAsync(call, table, received.Reader, send, token);
@@ -126,35 +131,37 @@ internal sealed class LeaseOperations(
             }
             finally
             {
-                await ending.CancelAsync();
+                await cancellation.CancelAsync();
                 await receiving.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }
     }
 
-    public Task<LeaseResult> GetAsync(Call call, ByteString table, long id, bool withKeys) => RunAsync(
-        call, table, RequiredAccess.Any(AccessRights.Read, table.ToStringUtf8()),
-        async (here, deadline) =>
+    public Task<LeaseTtlResult> GetAsync(Call call, ByteString table, long id, bool withKeys) => RunAsync(
+        call, table, RequiredAccess.OnAnyKey(AccessRights.Read, table.ToStringUtf8()),
+        async (served, deadline) =>
         {
-            await leaseAccess.AuthorizeAsync(call, here, AccessRights.Read, [id], deadline);
-            TimeSpan left = (await LeftAsync(here, [id], renews: false, deadline.Token))[0];
+            await leaseAccess.AuthorizeAsync(call, served, AccessRights.Read, [id], deadline);
+            TimeSpan remaining = (await GetRemainingAsync(served, [id], renews: false, deadline.Token))[0];
             // The remaining time came from the table's leader. This node can lag, so catch up before reading the lease locally.
-            await here.Group.BarrierAsync(deadline);
-            return left > TimeSpan.Zero && here.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } found
-                ? new LeaseResult(
-                    here.Header(), found.Ttl, (long)left.TotalSeconds, withKeys ? leaseAccess.Readable(call, here, found) : [])
-                : new LeaseResult(here.Header(), Ttl: 0, Left: 0, []);
+            await served.Group.ReadBarrierOrThrowAsync(deadline);
+            return remaining > TimeSpan.Zero
+                && served.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } stored
+                ? new LeaseTtlResult(
+                    served.Header(), stored.Ttl, (long)remaining.TotalSeconds,
+                    withKeys ? leaseAccess.GetReadableKeys(call, served, stored) : [])
+                : new LeaseTtlResult(served.Header(), Ttl: 0, RemainingTtl: 0, []);
         },
         (forwarded, deadline) => leaderSite.GetLeaseAsync(forwarded, id, withKeys, deadline));
 
     /// <summary>The ids of a table's leases, in the order in which they were granted.</summary>
     public Task<LeaseList> ListAsync(Call call, ByteString table) => RunAsync(
         call, table, RequiredAccess.ReadAll(table.ToStringUtf8()),
-        async (here, deadline) =>
+        async (served, deadline) =>
         {
-            await here.Group.BarrierAsync(deadline);
-            IEnumerable<TableLease> all = here.Group.Reader.ReadLeases(withKeys: false).OrderBy(static lease => lease.Granted);
-            return new LeaseList(here.Header(), [.. all.Select(static lease => lease.Id)]);
+            await served.Group.ReadBarrierOrThrowAsync(deadline);
+            IEnumerable<TableLease> leases = served.Group.Reader.ReadLeases(withKeys: false).OrderBy(static lease => lease.GrantIndex);
+            return new LeaseList(served.Header(), [.. leases.Select(static lease => lease.Id)]);
         },
         leaderSite.ListLeasesAsync);
 
@@ -179,40 +186,41 @@ internal sealed class LeaseOperations(
         List<long> ids = [];
         while (ids.Count > 0 || await received.WaitToReadAsync(cancellationToken))
         {
-            while (ids.Count < RenewalsAtOnce && received.TryRead(out long id))
+            while (ids.Count < MaxRenewalBatch && received.TryRead(out long id))
                 ids.Add(id);
-            LeaseRenewals renewed = await RenewAsync(call, table, ids, cancellationToken);
-            foreach ((long id, long ttl) in ids.Zip(renewed.Ttls))
-                await send(renewed.Header, id, ttl, cancellationToken);
-            ids.RemoveRange(0, renewed.Ttls.Count);
+            LeaseRenewals renewals = await RenewAsync(call, table, ids, cancellationToken);
+            foreach ((long id, long ttl) in ids.Zip(renewals.Ttls))
+                await send(renewals.Header, id, ttl, cancellationToken);
+            ids.RemoveRange(0, renewals.Ttls.Count);
         }
     }
 
     private async Task<T> RunAsync<T>(
-        Call call, ByteString table, RequiredAccess required, Func<ServedTable, CallDeadline, Task<T>> here,
-        Func<ForwardedCall, CallDeadline, Task<T>> there)
+        Call call, ByteString table, RequiredAccess required, Func<ServedTable, CallDeadline, Task<T>> runLocally,
+        Func<ForwardedCall, CallDeadline, Task<T>> forward)
     {
         access.Authorize(call, required);
         await sessions.BeginAsync(call, table);
-        Validation.ThrowIfEmpty(table);
+        RequestValidation.ThrowIfEmpty(table);
         return await router.RunAsync(
             call,
             table,
             async deadline =>
             {
-                ServedTable found = gate.GetWritable(tables.Get(table));
-                await readOnly.ThrowIfReadOnlyAsync(found, deadline);
-                await gate.EnsureFirstRevisionAsync(found, deadline);
-                return await here(found, deadline);
+                ServedTable served = gate.GetWritable(tables.Get(table));
+                await readOnly.ThrowIfReadOnlyAsync(served, deadline);
+                await gate.EnsureFirstRevisionAsync(served, deadline);
+                return await runLocally(served, deadline);
             },
-            deadline => there(router.Prepare(call, table), deadline));
+            deadline => forward(router.PrepareForwardedCall(call, table), deadline));
     }
 
     /// <summary>
-    /// Gets the remaining time of each lease from the table's Raft leader, retrying until the deadline. See <see cref="Lessor.LeftAsync"/>.
+    /// Gets the remaining time of each lease from the table's Raft leader, retrying until the deadline. See
+    /// <see cref="Lessor.GetRemainingAsync"/>.
     /// </summary>
     /// <param name="renews">Whether to reset the leases to their full TTL first.</param>
-    private async Task<TimeSpan[]> LeftAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
+    private async Task<TimeSpan[]> GetRemainingAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
     {
         NodeRequest request = new()
         {
@@ -222,15 +230,15 @@ internal sealed class LeaseOperations(
         {
             while (true)
             {
-                NextChange next = new();
-                next.Of(elections.Changed, leadership.Changed);
+                ChangeWaiter waiter = new();
+                waiter.Register(elections.Changed, leadership.Changed);
                 long leader = table.Group.LeaderNodeId;
-                if (leader == options.RaftNodeId && await lessor.LeftAsync(table, ids, renews, deadline) is { } left)
-                    return left;
+                if (leader == options.RaftNodeId && await lessor.GetRemainingAsync(table, ids, renews, deadline) is { } remaining)
+                    return remaining;
                 if (leader != options.RaftNodeId && leader != 0
-                    && await rpc.TryAskAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } answer })
-                    return [.. answer.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
-                await next.WaitAsync(leader == 0 ? NextChange.Unsignalled : RetryDelay, time, deadline);
+                    && await rpc.TryCallAsync(leader, request, PeerTimeout, deadline) is { LeaseTime: { } response })
+                    return [.. response.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
+                await waiter.WaitAsync(leader == 0 ? ChangeWaiter.FallbackPollInterval : RetryDelay, time, deadline);
                 deadline.ThrowIfCancellationRequested();
                 // Stop retrying if this site is no longer the leader site, because no node here could answer. Writable throws in that case.
                 gate.ThrowUnlessWritable(table);

@@ -17,27 +17,27 @@ internal sealed partial class Lessor(
     ServedTables tables, WriteGate writeGate, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
 {
     /// <summary>Maximum number of lease revocations proposed concurrently, so that they can share one Raft commit.</summary>
-    private const int RevocationsAtOnce = 512;
+    private const int MaxConcurrentRevocations = 512;
 
     /// <summary>
     /// How many idle tables (those with no lease timers on this node) are checked per interval. They are checked in rotation, in case one
     /// has gained leases or this node has become its leader.
     /// </summary>
-    private const int TablesPerInterval = 200;
+    private const int IdleTablesPerCheck = 200;
 
-    private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan ExpiryCheckInterval = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
     /// If the process was paused for longer than this, all leases are extended, because renewals that were sent in time might still be
     /// unread.
     /// </summary>
-    private static readonly TimeSpan MaxPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ProcessPauseThreshold = TimeSpan.FromSeconds(1);
 
     /// <summary>Extra time before a lease expires, because the client counts the TTL from when it receives the reply.</summary>
-    private static readonly TimeSpan Slack = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ExpiryGracePeriod = TimeSpan.FromSeconds(1);
 
-    private readonly ConcurrentDictionary<long, TableTimes> _tables = new();
-    private int _turn;
+    private readonly ConcurrentDictionary<long, LeaseTimers> _timers = new();
+    private int _idleTableCursor;
 
     /// <summary>Revokes expired leases until cancelled. A table that is waiting for a quorum does not delay other tables.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
@@ -45,19 +45,20 @@ internal sealed partial class Lessor(
         Dictionary<long, Task> running = [];
         while (!cancellationToken.IsCancellationRequested)
         {
-            long before = time.GetTimestamp();
-            await Task.Delay(time.Align(Interval), time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_tables.IsEmpty && HasFewTablesWithoutLeases())
+            long sleptAt = time.GetTimestamp();
+            await Task.Delay(time.Align(ExpiryCheckInterval), time, cancellationToken)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (_timers.IsEmpty && HasFewTablesWithoutLeases())
                 continue;
-            if (time.GetElapsedTime(before) is var slept && slept > MaxPause)
+            if (time.GetElapsedTime(sleptAt) is var slept && slept > ProcessPauseThreshold)
             {
-                foreach (TableTimes times in _tables.Values)
-                    times.Extend(slept);
+                foreach (LeaseTimers timers in _timers.Values)
+                    timers.ExtendAll(slept);
             }
 
-            foreach (long done in running.Where(static pass => pass.Value.IsCompleted).Select(static pass => pass.Key).ToArray())
-                running.Remove(done);
-            foreach (ServedTable table in TablesDue())
+            foreach (long groupId in running.Where(static pass => pass.Value.IsCompleted).Select(static pass => pass.Key).ToArray())
+                running.Remove(groupId);
+            foreach (ServedTable table in GetTablesToCheck())
             {
                 if (!running.ContainsKey(table.Group.GroupId) && ExpireAsync(table, cancellationToken) is { IsCompleted: false } pass)
                     running[table.Group.GroupId] = pass;
@@ -72,51 +73,51 @@ internal sealed partial class Lessor(
     /// <returns>
     /// One duration per lease, which is zero if the lease does not exist or cannot be renewed. Null if this node is not the table's leader.
     /// </returns>
-    public async Task<TimeSpan[]?> LeftAsync(ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
+    public async Task<TimeSpan[]?> GetRemainingAsync(
+        ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
     {
-        long asked = time.GetTimestamp();
-        if (await OfAsync(table, cancellationToken) is not { } times)
+        long requestedAt = time.GetTimestamp();
+        if (await GetTimersAsync(table, cancellationToken) is not { } timers)
             return null;
         // Confirm the leadership: a new leader would not know of this renewal, and could expire the lease earlier than promised.
-        if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || times.Term != table.Group.Term)
+        if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || timers.Term != table.Group.Term)
             return null;
-        times.Follow(table.Group.Reader);
-        return [.. ids.Select(id => times.Left(id, renews ? asked : null))];
+        timers.Sync(table.Group.Reader);
+        return [.. ids.Select(id => timers.GetRemaining(id, renews ? requestedAt : null))];
     }
 
     private bool HasFewTablesWithoutLeases() =>
-        tables.Snapshot.Tables is { Count: <= TablesPerInterval } all && all.All(static table => table.Group.Reader.LeaseChanges == 0);
+        tables.Snapshot.Tables is { Count: <= IdleTablesPerCheck } all && all.All(static table => table.Group.Reader.LeaseChangeCount == 0);
 
     /// <summary>
     /// Returns the tables to check for expired leases now. Tables with lease timers on this node are always included. The others take
     /// turns, so that idle tables cost little.
     /// </summary>
-    private HashSet<ServedTable> TablesDue()
+    private HashSet<ServedTable> GetTablesToCheck()
     {
-        (KeyValuePair<long, TableTimes>[] timed, TableSnapshot served) = (_tables.ToArray(), tables.Snapshot);
-        _turn = _turn + TablesPerInterval < served.Tables.Count ? _turn + TablesPerInterval : 0;
-        HashSet<ServedTable> due = new(served.Tables.Skip(_turn).Take(TablesPerInterval), ReferenceEqualityComparer.Instance);
-        foreach ((long group, TableTimes times) in timed)
+        (KeyValuePair<long, LeaseTimers>[] timed, ServedTableSet served) = (_timers.ToArray(), tables.Snapshot);
+        _idleTableCursor = _idleTableCursor + IdleTablesPerCheck < served.Tables.Count ? _idleTableCursor + IdleTablesPerCheck : 0;
+        HashSet<ServedTable> due = new(served.Tables.Skip(_idleTableCursor).Take(IdleTablesPerCheck), ReferenceEqualityComparer.Instance);
+        foreach ((long group, LeaseTimers timers) in timed)
         {
-            if (served.Find(times.Incarnation) is { } table && table.Group.GroupId == group)
+            if (served.Find(timers.Incarnation) is { } table && table.Group.GroupId == group)
                 due.Add(table);
             else
-                _tables.TryRemove(group, out _);
+                _timers.TryRemove(group, out _);
         }
 
         return due;
     }
 
-    /// <summary>Revokes the expired leases of a table.</summary>
     private async Task ExpireAsync(ServedTable table, CancellationToken cancellationToken)
     {
         try
         {
-            if (table.Group.Reader.LeaseChanges == 0 || await OfAsync(table, cancellationToken) is not { } times)
+            if (table.Group.Reader.LeaseChangeCount == 0 || await GetTimersAsync(table, cancellationToken) is not { } timers)
                 return;
-            times.Follow(table.Group.Reader);
-            foreach ((long Id, long Granted)[] ended in times.TakeEnded(Slack).Chunk(RevocationsAtOnce))
-                await Task.WhenAll(ended.Select(lease => RevokeAsync(table, times, lease.Id, lease.Granted, cancellationToken)));
+            timers.Sync(table.Group.Reader);
+            foreach ((long Id, long Granted)[] expired in timers.TakeExpired(ExpiryGracePeriod).Chunk(MaxConcurrentRevocations))
+                await Task.WhenAll(expired.Select(lease => RevokeAsync(table, timers, lease.Id, lease.Granted, cancellationToken)));
         }
         catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
@@ -128,11 +129,11 @@ internal sealed partial class Lessor(
         }
     }
 
-    private async Task RevokeAsync(ServedTable table, TableTimes times, long id, long granted, CancellationToken cancellationToken)
+    private async Task RevokeAsync(ServedTable table, LeaseTimers timers, long id, long grantIndex, CancellationToken cancellationToken)
     {
         // The command carries our Raft term, so that it is ignored after a leader change. A new leader resets the lease to its full TTL, so
         // the lease would no longer be expired.
-        RevokeLeaseCommand expiry = new(id, times.Term, granted)
+        RevokeLeaseCommand expiry = new(id, timers.Term, grantIndex)
         {
             Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = "lease expired" },
         };
@@ -140,29 +141,29 @@ internal sealed partial class Lessor(
         if (outcome.Result is AcceptedResult)
             LogEnded(table.Name, id);
         else
-            times.GiveBack(id);
+            timers.CancelRevocation(id);
     }
 
     /// <summary>
     /// Returns the table's lease timers for the current Raft term. Null if this node is not the leader or the table is not writable.
     /// </summary>
-    private async Task<TableTimes?> OfAsync(ServedTable table, CancellationToken cancellationToken)
+    private async Task<LeaseTimers?> GetTimersAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
         if (group.LeaderNodeId != options.RaftNodeId || !writeGate.CanWrite(table) || table.IsReadOnly)
         {
-            _tables.TryRemove(group.GroupId, out _);
+            _timers.TryRemove(group.GroupId, out _);
             return null;
         }
 
-        if (_tables.TryGetValue(group.GroupId, out TableTimes? known) && known.Term == group.Term)
-            return known;
+        if (_timers.TryGetValue(group.GroupId, out LeaseTimers? existing) && existing.Term == group.Term)
+            return existing;
         // Before starting timers, apply everything that earlier leaders committed, because they might have revoked leases.
         long term = group.Term;
         if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
             return null;
-        TableTimes fresh = new(table.Incarnation.Number, term, time);
-        return _tables.AddOrUpdate(group.GroupId, fresh, (_, present) => present.Term >= term ? present : fresh);
+        LeaseTimers timers = new(table.Incarnation.Number, term, time);
+        return _timers.AddOrUpdate(group.GroupId, timers, (_, current) => current.Term >= term ? current : timers);
     }
 
     [LoggerMessage(LogLevel.Error, "Lease expiry failed for table {Table}. The node tries again")]
@@ -172,97 +173,95 @@ internal sealed partial class Lessor(
     private partial void LogEnded(string table, long lease);
 
     /// <summary>The expiry timers of one table's leases, valid for one Raft term of this node as leader. Thread-safe.</summary>
-    private sealed class TableTimes(long incarnation, long term, TimeProvider time)
+    private sealed class LeaseTimers(long incarnation, long term, TimeProvider time)
     {
         private readonly Lock _gate = new();
-        private readonly Dictionary<long, LeaseTime> _leases = [];
-        private long _seen;
+        private readonly Dictionary<long, LeaseTimer> _leases = [];
+        private long _syncedChangeCount;
 
         public long Incarnation => incarnation;
 
         public long Term => term;
 
         /// <summary>Synchronizes the timers with the table's leases. The timers of new leases start now.</summary>
-        public void Follow(ITableReader reader)
+        public void Sync(ITableReader reader)
         {
             lock (_gate)
             {
-                long changes = reader.LeaseChanges;
-                if (changes == _seen)
+                long changes = reader.LeaseChangeCount;
+                if (changes == _syncedChangeCount)
                     return;
                 long now = time.GetTimestamp();
                 Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
                 foreach (TableLease lease in stored.Values)
                 {
                     // Start a timer for each new lease. Ids can be reused, so also compare Granted, the Raft index of the grant.
-                    if (!_leases.TryGetValue(lease.Id, out LeaseTime known) || known.Granted != lease.Granted)
-                        _leases[lease.Id] = new LeaseTime(lease.Granted, TimeSpan.FromSeconds(lease.Ttl), now, IsEnding: false);
+                    if (!_leases.TryGetValue(lease.Id, out LeaseTimer existing) || existing.GrantIndex != lease.GrantIndex)
+                        _leases[lease.Id] = new LeaseTimer(lease.GrantIndex, TimeSpan.FromSeconds(lease.Ttl), now, IsRevoking: false);
                 }
 
-                foreach (long gone in _leases.Keys.Where(id => !stored.ContainsKey(id)).ToArray())
-                    _leases.Remove(gone);
-                _seen = changes;
+                foreach (long removedId in _leases.Keys.Where(id => !stored.ContainsKey(id)).ToArray())
+                    _leases.Remove(removedId);
+                _syncedChangeCount = changes;
             }
         }
 
         /// <summary>Returns a lease's remaining time, optionally renewing the lease first.</summary>
-        /// <param name="renewed">The timestamp from which to restart the lease's TTL, or null to leave the lease unchanged.</param>
+        /// <param name="renewedAt">The timestamp from which to restart the lease's TTL, or null to leave the lease unchanged.</param>
         /// <returns>Zero if the lease does not exist, is being revoked, or cannot be renewed.</returns>
-        public TimeSpan Left(long id, long? renewed)
+        public TimeSpan GetRemaining(long id, long? renewedAt)
         {
             lock (_gate)
             {
-                if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
+                if (!_leases.TryGetValue(id, out LeaseTimer lease) || lease.IsRevoking)
                     return TimeSpan.Zero;
                 // Refuse to renew a lease that was granted before a history break. This makes its holder notice the break. It also ensures
                 // that the lease expires if its revocation was among the lost writes.
-                if (renewed is not null && lease.Granted == TableLease.BeforeBreak)
+                if (renewedAt is not null && lease.GrantIndex == TableLease.GrantedBeforeBreak)
                     return TimeSpan.Zero;
-                if (renewed is { } began && began > lease.Began)
-                    _leases[id] = lease = lease with { Began = began };
-                return lease.Ttl - time.GetElapsedTime(lease.Began) is var left && left > TimeSpan.Zero
-                    ? left
+                if (renewedAt is { } startedAt && startedAt > lease.StartedAt)
+                    _leases[id] = lease = lease with { StartedAt = startedAt };
+                return lease.Ttl - time.GetElapsedTime(lease.StartedAt) is var remaining && remaining > TimeSpan.Zero
+                    ? remaining
                     : TimeSpan.FromMilliseconds(1);
             }
         }
 
-        /// <summary>Postpones the expiry of every lease by <c>lost</c>, the time for which the process was paused.</summary>
-        public void Extend(TimeSpan lost)
+        public void ExtendAll(TimeSpan pause)
         {
             lock (_gate)
             {
-                foreach ((long id, LeaseTime lease) in _leases.ToArray())
-                    _leases[id] = lease with { Began = lease.Began + (long)(lost.TotalSeconds * time.TimestampFrequency) };
+                foreach ((long id, LeaseTimer lease) in _leases.ToArray())
+                    _leases[id] = lease with { StartedAt = lease.StartedAt + (long)(pause.TotalSeconds * time.TimestampFrequency) };
             }
         }
 
-        /// <summary>Returns the leases that expired at least <paramref name="slack"/> ago, and blocks their renewal.</summary>
-        public (long Id, long Granted)[] TakeEnded(TimeSpan slack)
+        /// <summary>Returns the leases that expired at least <paramref name="gracePeriod"/> ago, and blocks their renewal.</summary>
+        public (long Id, long Granted)[] TakeExpired(TimeSpan gracePeriod)
         {
             lock (_gate)
             {
-                long[] ended = [.. _leases
-                    .Where(lease => !lease.Value.IsEnding && time.GetElapsedTime(lease.Value.Began) >= lease.Value.Ttl + slack)
+                long[] expired = [.. _leases
+                    .Where(lease => !lease.Value.IsRevoking && time.GetElapsedTime(lease.Value.StartedAt) >= lease.Value.Ttl + gracePeriod)
                     .Select(static lease => lease.Key)];
-                foreach (long id in ended)
-                    _leases[id] = _leases[id] with { IsEnding = true };
-                return [.. ended.Select(id => (id, _leases[id].Granted))];
+                foreach (long id in expired)
+                    _leases[id] = _leases[id] with { IsRevoking = true };
+                return [.. expired.Select(id => (id, _leases[id].GrantIndex))];
             }
         }
 
-        /// <summary>Makes a lease renewable again after an attempt to revoke it has failed. This undoes <see cref="TakeEnded"/>.</summary>
-        public void GiveBack(long id)
+        public void CancelRevocation(long id)
         {
             lock (_gate)
             {
-                if (_leases.TryGetValue(id, out LeaseTime lease))
-                    _leases[id] = lease with { IsEnding = false };
+                if (_leases.TryGetValue(id, out LeaseTimer lease))
+                    _leases[id] = lease with { IsRevoking = false };
             }
         }
     }
 
     /// <summary>The timer of one lease: its TTL, when it was last started, and whether the lease is being revoked.</summary>
-    /// <param name="Granted">The index of the Raft entry that granted the lease; it distinguishes leases that reuse an id.</param>
-    /// <param name="Began">When the TTL last started to run, as a timestamp of the monotonic clock.</param>
-    private readonly record struct LeaseTime(long Granted, TimeSpan Ttl, long Began, bool IsEnding);
+    /// <param name="GrantIndex">The index of the Raft entry that granted the lease; it distinguishes leases that reuse an id.</param>
+    /// <param name="StartedAt">When the TTL last started to run, as a timestamp of the monotonic clock.</param>
+    private readonly record struct LeaseTimer(long GrantIndex, TimeSpan Ttl, long StartedAt, bool IsRevoking);
 }

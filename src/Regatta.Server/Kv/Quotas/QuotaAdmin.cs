@@ -14,47 +14,47 @@ namespace Regatta.Server.Kv.Quotas;
 /// administrator of just that table must not be able to raise it. Thread-safe.
 /// </summary>
 internal sealed class QuotaAdmin(
-    Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizes sizes,
-    CallDeadlines deadlines, TimeProvider time)
+    Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizeMonitor sizes,
+    CallDeadlinePool deadlines, TimeProvider time)
 {
-    private const int LongestName = 512;
+    private const int MaxNameLength = 512;
 
-    private static readonly TimeSpan ScanWait = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan SizeScanTimeout = TimeSpan.FromSeconds(1);
 
-    private static readonly ServerError Negative = ServerError.Invalid("a limit cannot be negative; use 0 to remove the limit");
+    private static readonly ServerError NegativeLimitError = ServerError.Invalid("a limit cannot be negative; use 0 to remove the limit");
 
-    private static readonly ServerError Elsewhere = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
         "table size and write rate limits can be changed only at the leader site; send the request to one of its nodes");
 
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
     {
         AdmitChange(call, $"the quota of {quota.Table}: {quota.MaxBytes} bytes");
         if (quota.MaxBytes < 0)
-            throw Negative.ToException();
-        if (StagedName.IsCompanion(quota.Table))
+            throw NegativeLimitError.ToException();
+        if (StagedTableNames.IsDraftOrRing(quota.Table))
             throw ServerError.Invalid(
                 "cannot set a quota on a draft or a ring table; "
-                + $"set the quota on '{StagedName.TableOf(quota.Table)}' instead, and it will apply to the draft too").ToException();
+                + $"set the quota on '{StagedTableNames.TableOf(quota.Table)}' instead, and it will apply to the draft too").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.
         if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
             throw ServerError.TableNotFound.ToException();
-        return await ChangeAsync(QuotaRecords.Change(quota), deadline);
+        return await ChangeAsync(QuotaRecords.ToCommand(quota), deadline);
     }
 
     public async Task<QuotaChanged> SetAsync(Call call, WriteRate rate)
     {
         AdmitChange(call, $"the rate of {rate.Who}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
         if (rate.WritesPerSecond < 0 || rate.BytesPerSecond < 0)
-            throw Negative.ToException();
-        if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl))
-            throw ServerError.Invalid($"the identity must have 1 to {LongestName} characters, and no control characters").ToException();
+            throw NegativeLimitError.ToException();
+        if (rate.Who.Length is 0 or > MaxNameLength || rate.Who.Any(char.IsControl))
+            throw ServerError.Invalid($"the identity must have 1 to {MaxNameLength} characters, and no control characters").ToException();
         if (rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
             throw ServerError.Invalid("a write rate limit cannot apply to a group; name one identity, or * for all identities")
                 .ToException();
         using CallDeadline deadline = deadlines.Start(call);
-        return await ChangeAsync(QuotaRecords.Change(rate), deadline);
+        return await ChangeAsync(QuotaRecords.ToCommand(rate), deadline);
     }
 
     /// <summary>
@@ -64,16 +64,19 @@ internal sealed class QuotaAdmin(
     public async Task<QuotaList> ListAsync(Call call)
     {
         access.AuthorizeListing(call);
-        served.ThrowUnlessListed();
+        served.ThrowIfNoCatalogue();
         using CallDeadline deadline = deadlines.Start(call);
-        await catalogue.Group.BarrierAsync(deadline);
-        await sizes.MeasureAsync().WaitAsync(ScanWait, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        bool seesAll = access.Allows(call, RequiredAccess.ReadAll(AccessRule.AllTables));
-        string caller = access.CallerOf(call).Name;
+        await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
+        await sizes.MeasureAsync().WaitAsync(SizeScanTimeout, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        bool canReadAll = access.Allows(call, RequiredAccess.ReadAll(AccessRule.AllTables));
+        string caller = access.GetCaller(call).Name;
         return new QuotaList
         {
-            Sizes = { sizes.Uses().Where(quota => access.Allows(call, RequiredAccess.ReadAll(quota.Table))) },
-            Rates = { quotas.Current.ToMessage().Rates.Where(rate => seesAll || rate.Who == caller || rate.Who == AccessRule.Everybody) },
+            Sizes = { sizes.GetUsage().Where(quota => access.Allows(call, RequiredAccess.ReadAll(quota.Table))) },
+            Rates =
+            {
+                quotas.Current.ToMessage().Rates.Where(rate => canReadAll || rate.Who == caller || rate.Who == AccessRule.Everybody),
+            },
         };
     }
 
@@ -84,14 +87,14 @@ internal sealed class QuotaAdmin(
         served.ThrowIfClosed();
         gate.ThrowIfHoldingWrites();
         if (!gate.IsLeaderSite)
-            throw Elsewhere.ToException();
+            throw NotLeaderSiteError.ToException();
     }
 
     private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
         return outcome.Result is PutResult or DeleteRangeResult
             ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }
-            : throw Failures.Proposal(outcome, deadline);
+            : throw RaftErrors.FromProposal(outcome, deadline);
     }
 }

@@ -11,7 +11,8 @@ namespace Regatta.Server.Kv.Quotas;
 /// are ever refused. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0058.</remarks>
-internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates rates, TableCatalogue catalogue, Authorizer access)
+internal sealed class QuotaCheck(
+    QuotaCache quotas, TableSizeMonitor sizes, WriteRateLimiter rates, TableCatalogue catalogue, Authorizer access)
 {
     private long _sizeRefusals;
     private long _rateRefusals;
@@ -25,16 +26,16 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
     /// <exception cref="ServerException">The write exceeds a quota.</exception>
     public ValueTask<IDisposable?> AdmitAsync(Call call, ServedTable table, TableCommand command, CallDeadline deadline)
     {
-        QuotaSet all = quotas.Current;
-        if (all.IsEmpty)
+        QuotaSet quotaSet = quotas.Current;
+        if (quotaSet.IsEmpty)
             return default;
-        long written = WriteGrowth.Written(command, table.Group.Reader);
-        if (!all.Rates.IsEmpty && (written > 0 || command is GrantLeaseCommand))
-            ThrowIfTooFast(all, access.CallerOf(call).Name, written);
-        if (written == 0 || all.MaxBytesOf(table.Name) is not { } maxBytes)
+        long writtenBytes = WriteGrowth.WrittenBytes(command, table.Group.Reader);
+        if (!quotaSet.Rates.IsEmpty && (writtenBytes > 0 || command is GrantLeaseCommand))
+            ThrowIfRateExceeded(quotaSet, access.GetCaller(call).Name, writtenBytes);
+        if (writtenBytes == 0 || quotaSet.MaxBytesOf(table.Name) is not { } maxBytes)
             return default;
-        return sizes.Of(table).TryReserve(new WriteGrowth(written, written), maxBytes) is { } room
-            ? new ValueTask<IDisposable?>(room)
+        return sizes.GetOrStart(table).TryReserve(new WriteGrowth(writtenBytes, writtenBytes), maxBytes) is { } reservation
+            ? new ValueTask<IDisposable?>(reservation)
             : AdmitNearLimitAsync(table, command, deadline);
     }
 
@@ -45,54 +46,55 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
     private async ValueTask<IDisposable?> AdmitNearLimitAsync(ServedTable table, TableCommand command, CallDeadline deadline)
     {
         await table.Group.BarrierBeforeWriteAsync(deadline);
-        WriteGrowth growth = WriteGrowth.Of(command, table.Group.Reader);
-        if (growth.Added == 0)
+        WriteGrowth growth = WriteGrowth.Estimate(command, table.Group.Reader);
+        if (growth.AddedBytes == 0)
             return null;
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (quotas.Current.MaxBytesOf(table.Name) is not { } maxBytes)
             return null;
-        if (sizes.Of(table).TryReserve(growth, maxBytes) is { } room)
-            return room;
-        throw Full("the write", "delete keys", table.Name, maxBytes);
+        if (sizes.GetOrStart(table).TryReserve(growth, maxBytes) is { } reservation)
+            return reservation;
+        throw TableFullError("the write", "delete keys", table.Name, maxBytes);
     }
 
-    /// <summary>Checks the size of a table's whole new content, as <see cref="SizeCounter"/> counts it.</summary>
+    /// <summary>Checks the size of a table's whole new content, as <see cref="TableSizeCounter"/> counts it.</summary>
     /// <exception cref="ServerException">The content exceeds the table's quota.</exception>
     public void ThrowIfTooLarge(string table, long bytes)
     {
         if (quotas.Current.MaxBytesOf(table) is { } maxBytes && bytes > maxBytes)
-            throw Full("the new content", "import less", table, maxBytes);
+            throw TableFullError("the new content", "import less", table, maxBytes);
     }
 
     /// <summary>Charges one write to the caller's write rate.</summary>
     /// <returns>Zero if the write is accepted. Otherwise, how long to wait before the next attempt.</returns>
-    public TimeSpan TakeRate(Call call, long bytes) => TakeRate(quotas.Current, access.CallerOf(call).Name, bytes);
+    public TimeSpan ChargeRate(Call call, long bytes) => ChargeRate(quotas.Current, access.GetCaller(call).Name, bytes);
 
-    private TimeSpan TakeRate(QuotaSet all, string who, long bytes) =>
-        all.Rates.TryGetValue(who, out RateRecord? rate) || all.Rates.TryGetValue(AccessRule.Everybody, out rate)
-            ? rates.Take(who, rate, bytes)
+    private TimeSpan ChargeRate(QuotaSet quotaSet, string identity, long bytes) =>
+        quotaSet.Rates.TryGetValue(identity, out RateRecord? rate) || quotaSet.Rates.TryGetValue(AccessRule.Everybody, out rate)
+            ? rates.Charge(identity, rate, bytes)
             : TimeSpan.Zero;
 
-    private ServerException Full(string subject, string remedy, string table, long maxBytes)
+    private ServerException TableFullError(string subject, string remedy, string table, long maxBytes)
     {
         Interlocked.Increment(ref _sizeRefusals);
         return new ServerException(
             ErrorKind.TableFull,
             $"{subject} does not fit into the quota of table '{table}' ({maxBytes} bytes); {remedy}, or ask an administrator to "
-            + $"raise the quota with `regatta limit set table-size {StagedName.TableOf(table)} SIZE`",
+            + $"raise the quota with `regatta limit set table-size {StagedTableNames.TableOf(table)} SIZE`",
             WriteOutcome.NotApplied);
     }
 
-    private void ThrowIfTooFast(QuotaSet all, string who, long bytes)
+    private void ThrowIfRateExceeded(QuotaSet quotaSet, string identity, long bytes)
     {
-        TimeSpan wait = TakeRate(all, who, bytes);
-        if (wait == TimeSpan.Zero)
+        TimeSpan retryDelay = ChargeRate(quotaSet, identity, bytes);
+        if (retryDelay == TimeSpan.Zero)
             return;
         Interlocked.Increment(ref _rateRefusals);
         throw new ServerException(
             ErrorKind.Overloaded,
-            $"{(who.Length > 0 ? $"'{who}' has exceeded its" : "anonymous clients have exceeded their")} write rate limit; wait "
-                + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise the limit with `regatta limit set write-rate`",
+            $"{(identity.Length > 0 ? $"'{identity}' has exceeded its" : "anonymous clients have exceeded their")} write rate limit; wait "
+                + $"{(long)retryDelay.TotalMilliseconds} ms, "
+                + "or ask an administrator to raise the limit with `regatta limit set write-rate`",
             WriteOutcome.NotApplied);
     }
 }

@@ -20,15 +20,20 @@ internal sealed record QuotaSet(ImmutableSortedDictionary<string, SizeRecord> Si
     public bool IsEmpty { get; } = Sizes.IsEmpty && Rates.IsEmpty;
 
     /// <summary>Returns a table's size quota in bytes, or null if it has none. <c>NAME@draft</c> uses the quota of <c>NAME</c>.</summary>
-    public long? MaxBytesOf(string table) => Sizes.GetValueOrDefault(StagedName.TableOf(table))?.MaxBytes;
+    public long? MaxBytesOf(string table) => Sizes.GetValueOrDefault(StagedTableNames.TableOf(table))?.MaxBytes;
 
     public QuotaList ToMessage() => new()
     {
-        Sizes = { Sizes.Select(static one => new SizeQuota { Table = one.Key, MaxBytes = one.Value.MaxBytes }) },
+        Sizes = { Sizes.Select(static entry => new SizeQuota { Table = entry.Key, MaxBytes = entry.Value.MaxBytes }) },
         Rates =
         {
-            Rates.Select(static one =>
-                new WriteRate { Who = one.Key, WritesPerSecond = one.Value.WritesPerSecond, BytesPerSecond = one.Value.BytesPerSecond }),
+            Rates.Select(static entry =>
+                new WriteRate
+                {
+                    Who = entry.Key,
+                    WritesPerSecond = entry.Value.WritesPerSecond,
+                    BytesPerSecond = entry.Value.BytesPerSecond,
+                }),
         },
     };
 }
@@ -39,21 +44,20 @@ internal sealed record QuotaSet(ImmutableSortedDictionary<string, SizeRecord> Si
 [JsonSerializable(typeof(RateRecord))]
 internal sealed partial class QuotaRecords : JsonSerializerContext
 {
-    private const string Sizes = "quota/size/";
-    private const string Rates = "quota/rate/";
+    private const string SizePrefix = "quota/size/";
+    private const string RatePrefix = "quota/rate/";
 
-    public static QuotaSet Read(ITableView view) => new(Read(view, Sizes, Default.SizeRecord), Read(view, Rates, Default.RateRecord));
+    public static QuotaSet Read(ITableView view) =>
+        new(Read(view, SizePrefix, Default.SizeRecord), Read(view, RatePrefix, Default.RateRecord));
 
-    /// <summary>Builds the catalogue write that sets a table's size quota, or removes it if <c>MaxBytes</c> is 0.</summary>
-    public static TableCommand Change(SizeQuota quota) =>
-        Change(Sizes + quota.Table, quota.MaxBytes == 0 ? null : new SizeRecord(quota.MaxBytes));
+    public static TableCommand ToCommand(SizeQuota quota) =>
+        ToCommand(SizePrefix + quota.Table, quota.MaxBytes == 0 ? null : new SizeRecord(quota.MaxBytes));
 
-    /// <summary>Builds the catalogue write that sets an identity's write rate limits, or removes them if both are 0.</summary>
-    public static TableCommand Change(WriteRate rate) => Change(
-        Rates + rate.Who,
+    public static TableCommand ToCommand(WriteRate rate) => ToCommand(
+        RatePrefix + rate.Who,
         rate is { WritesPerSecond: 0, BytesPerSecond: 0 } ? null : new RateRecord(rate.WritesPerSecond, rate.BytesPerSecond));
 
-    private static TableCommand Change(string name, object? record)
+    private static TableCommand ToCommand(string name, object? record)
     {
         byte[] key = Encoding.UTF8.GetBytes(name);
         return record is null

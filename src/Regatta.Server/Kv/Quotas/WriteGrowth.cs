@@ -6,39 +6,39 @@ namespace Regatta.Server.Kv.Quotas;
 /// <summary>
 /// Upper bounds on how many bytes a write adds to a table. For a transaction, they hold for both branches. <c>Net &lt;= Added</c>.
 /// </summary>
-/// <param name="Added">The bytes added by creating keys and by making values longer.</param>
-/// <param name="Net">
-/// <c>Added</c> minus the bytes that the write frees. Range deletes are ignored, because measuring them needs a scan.
+/// <param name="AddedBytes">The bytes added by creating keys and by making values longer.</param>
+/// <param name="NetBytes">
+/// <c>AddedBytes</c> minus the bytes that the write frees. Range deletes are ignored, because measuring them needs a scan.
 /// </param>
-internal readonly record struct WriteGrowth(long Added, long Net)
+internal readonly record struct WriteGrowth(long AddedBytes, long NetBytes)
 {
     /// <summary>
     /// Returns the size of the records that a command puts, or 0 if it has no put. Reads the table only for puts that keep the existing
     /// value.
     /// </summary>
-    public static long Written(TableCommand command, ITableReader table) => command switch
+    public static long WrittenBytes(TableCommand command, ITableReader table) => command switch
     {
-        PutCommand put => SizeCounter.Of(put.Key.Span, put.Value.Span),
-        TxnCommand txn => Math.Max(Written(txn.Success, table), Written(txn.Failure, table)),
+        PutCommand put => TableSizeCounter.SizeOfRecord(put.Key.Span, put.Value.Span),
+        TxnCommand txn => Math.Max(WrittenBytes(txn.Success, table), WrittenBytes(txn.Failure, table)),
         _ => 0,
     };
 
     /// <summary>
     /// Computes how many bytes a put or transaction can add to the table, allowing for the records that it would replace.
     /// </summary>
-    public static WriteGrowth Of(TableCommand command, ITableReader table)
+    public static WriteGrowth Estimate(TableCommand command, ITableReader table)
     {
         if (command is PutCommand put)
-            return Of([new TxnOp.Put(put.Key, put.Value, WantPrevious: false)], table);
+            return Estimate([new TxnOp.Put(put.Key, put.Value, WantPrevious: false)], table);
         var txn = (TxnCommand)command;
-        (WriteGrowth success, WriteGrowth failure) = (Of(txn.Success, table), Of(txn.Failure, table));
+        (WriteGrowth success, WriteGrowth failure) = (Estimate(txn.Success, table), Estimate(txn.Failure, table));
         // A branch that adds no bytes never exceeds the quota, so only the other branch matters.
-        return failure.Added == 0 ? success
-            : success.Added == 0 ? failure
-            : new WriteGrowth(Math.Max(success.Added, failure.Added), Math.Max(success.Net, failure.Net));
+        return failure.AddedBytes == 0 ? success
+            : success.AddedBytes == 0 ? failure
+            : new WriteGrowth(Math.Max(success.AddedBytes, failure.AddedBytes), Math.Max(success.NetBytes, failure.NetBytes));
     }
 
-    private static WriteGrowth Of(ImmutableArray<TxnOp> branch, ITableReader table)
+    private static WriteGrowth Estimate(ImmutableArray<TxnOp> branch, ITableReader table)
     {
         // For each key that the branch writes, the largest size that its record can have after the branch has run.
         Dictionary<ReadOnlyMemory<byte>, long> sizes = new(KeyComparer.Instance);
@@ -47,33 +47,35 @@ internal readonly record struct WriteGrowth(long Added, long Net)
             switch (operation)
             {
                 case TxnOp.Put put:
-                    Raise(put.Key, Written(put, table));
+                    RecordSize(put.Key, WrittenBytes(put, table));
                     break;
                 case TxnOp.DeleteRange { Keys.IsSingle: true } delete:
-                    Raise(delete.Keys.Start, 0);
+                    RecordSize(delete.Keys.Start, 0);
                     break;
                 case TxnOp.Txn inner:
-                    foreach (TxnOp.Put possible in inner.Command.Operations.OfType<TxnOp.Put>())
-                        Raise(possible.Key, Math.Max(Written(possible, table), Stored(possible.Key, table)));
+                    foreach (TxnOp.Put nestedPut in inner.Command.Operations.OfType<TxnOp.Put>())
+                        RecordSize(nestedPut.Key, Math.Max(WrittenBytes(nestedPut, table), StoredBytes(nestedPut.Key, table)));
                     break;
             }
         }
 
-        long[] changes = [.. sizes.Select(one => one.Value - Stored(one.Key, table))];
+        long[] changes = [.. sizes.Select(entry => entry.Value - StoredBytes(entry.Key, table))];
         return new WriteGrowth(changes.Where(static change => change > 0).Sum(), changes.Sum());
 
-        void Raise(ReadOnlyMemory<byte> key, long size) => sizes[key] = Math.Max(size, sizes.GetValueOrDefault(key));
+        void RecordSize(ReadOnlyMemory<byte> key, long size) => sizes[key] = Math.Max(size, sizes.GetValueOrDefault(key));
     }
 
-    private static long Written(ImmutableArray<TxnOp> branch, ITableReader table) => branch.Sum(operation => Written(operation, table));
+    private static long WrittenBytes(ImmutableArray<TxnOp> branch, ITableReader table) =>
+        branch.Sum(operation => WrittenBytes(operation, table));
 
-    private static long Written(TxnOp operation, ITableReader table) => operation switch
+    private static long WrittenBytes(TxnOp operation, ITableReader table) => operation switch
     {
-        TxnOp.Put put => SizeCounter.Of(put.Key.Span, (put.KeepsValue ? table.Get(put.Key.Span, withValue: true).Value : put.Value).Span),
-        TxnOp.Txn inner => Written(inner.Command, table),
+        TxnOp.Put put => TableSizeCounter.SizeOfRecord(
+            put.Key.Span, (put.IgnoreValue ? table.Get(put.Key.Span, withValue: true).Value : put.Value).Span),
+        TxnOp.Txn inner => WrittenBytes(inner.Command, table),
         _ => 0,
     };
 
-    private static long Stored(ReadOnlyMemory<byte> key, ITableReader table) =>
-        table.Get(key.Span, withValue: true) is { Found: true } read ? SizeCounter.Of(key.Span, read.Value.Span) : 0;
+    private static long StoredBytes(ReadOnlyMemory<byte> key, ITableReader table) =>
+        table.Get(key.Span, withValue: true) is { Found: true } read ? TableSizeCounter.SizeOfRecord(key.Span, read.Value.Span) : 0;
 }

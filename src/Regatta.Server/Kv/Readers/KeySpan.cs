@@ -9,61 +9,62 @@ namespace Regatta.Server.Kv.Readers;
 internal readonly record struct KeySpan(ByteString Start, ByteString End)
 {
     // A site's health report lists the key ranges that clients read in each staged table. These limits keep the report small.
-    private const int MostRanges = 16;
-    private const int MostKeyBytes = 64;
+    private const int MaxReportedRanges = 16;
+    private const int MaxBoundaryKeyBytes = 64;
 
     private static readonly Comparer<ByteString> KeyOrder =
-        Comparer<ByteString>.Create(static (one, other) => one.Span.SequenceCompareTo(other.Span));
+        Comparer<ByteString>.Create(static (left, right) => left.Span.SequenceCompareTo(right.Span));
 
-    public static KeySpan Of(KeyRange keys)
+    public static KeySpan From(KeyRange keys)
     {
         if (!keys.IsSingle)
             return new(ByteString.CopyFrom(keys.Start.Span), ByteString.CopyFrom(keys.End.Span));
         byte[] next = [.. keys.Start.Span, 0];
-        return new(WireBytes.Bytes(next.AsMemory(..^1)), WireBytes.Bytes(next));
+        return new(WireBytes.Wrap(next.AsMemory(..^1)), WireBytes.Wrap(next));
     }
 
-    public static KeySpan Of(ReadRange range) => new(range.Start, range.End);
+    public static KeySpan From(ReadRange range) => new(range.Start, range.End);
 
     /// <summary>
     /// Returns a compact list of ranges that covers all the given spans. Long boundary keys are shortened. If there are too many ranges,
     /// the closest neighbours (those with the longest common prefix) are merged.
     /// </summary>
-    public static IEnumerable<ReadRange> Cover(IEnumerable<KeySpan> spans)
+    public static IEnumerable<ReadRange> CoveringRanges(IEnumerable<KeySpan> spans)
     {
-        List<KeySpan> apart = [];
-        foreach (KeySpan span in spans.Select(Shorten).Distinct().OrderBy(static one => one.Start, KeyOrder))
+        List<KeySpan> disjoint = [];
+        foreach (KeySpan span in spans.Select(Shorten).Distinct().OrderBy(static range => range.Start, KeyOrder))
         {
-            if (apart is not [.., var last] || !last.Contains(span.Start))
-                apart.Add(span);
+            if (disjoint is not [.., var last] || !last.Contains(span.Start))
+                disjoint.Add(span);
             else if (span.End.IsEmpty || !last.Contains(span.End))
-                apart[^1] = last with { End = span.End };
+                disjoint[^1] = last with { End = span.End };
         }
 
-        int[] firsts = [.. Enumerable.Range(0, apart.Count)
-            .OrderBy(at => at == 0 ? -1 : apart[at - 1].End.Span.CommonPrefixLength(apart[at].Start.Span)).Take(MostRanges).Order()];
-        return firsts.Zip(
-            firsts.Skip(1).Append(apart.Count), (first, next) => new ReadRange { Start = apart[first].Start, End = apart[next - 1].End });
+        int[] startIndexes = [.. Enumerable.Range(0, disjoint.Count)
+            .OrderBy(index => index == 0 ? -1 : disjoint[index - 1].End.Span.CommonPrefixLength(disjoint[index].Start.Span))
+            .Take(MaxReportedRanges).Order()];
+        return startIndexes.Zip(
+            startIndexes.Skip(1).Append(disjoint.Count),
+            (first, next) => new ReadRange { Start = disjoint[first].Start, End = disjoint[next - 1].End });
     }
 
-    /// <summary>Returns the keys that lie outside all the given ranges.</summary>
-    public static ByteString[] Outside(IEnumerable<ReadRange> ranges, IEnumerable<ByteString> keys)
+    public static ByteString[] KeysOutside(IEnumerable<ReadRange> ranges, IEnumerable<ByteString> keys)
     {
-        KeySpan[] spans = [.. ranges.Select(Of).Distinct()];
+        KeySpan[] spans = [.. ranges.Select(From).Distinct()];
         return [.. keys.Where(key => !spans.Any(span => span.Contains(key)))];
     }
 
     public bool Contains(ByteString key) => KeyOrder.Compare(key, Start) >= 0 && (End.IsEmpty || KeyOrder.Compare(key, End) < 0);
 
     /// <summary>Returns the index range of the sorted keys that lie within this span. The range is empty if <c>First >= End</c>.</summary>
-    public (int First, int End) Find(ByteString[] sorted)
+    public (int First, int End) FindIndexRange(ByteString[] sorted)
     {
-        return (Position(Start), End.IsEmpty ? sorted.Length : Position(End));
+        return (LowerBound(Start), End.IsEmpty ? sorted.Length : LowerBound(End));
 
-        int Position(ByteString key) => Array.BinarySearch(sorted, key, KeyOrder) is var at && at < 0 ? ~at : at;
+        int LowerBound(ByteString key) => Array.BinarySearch(sorted, key, KeyOrder) is var index && index < 0 ? ~index : index;
     }
 
     private static KeySpan Shorten(KeySpan span) => new(
-        span.Start.Length > MostKeyBytes ? WireBytes.Bytes(span.Start.Memory[..MostKeyBytes]) : span.Start,
-        span.End.Length > MostKeyBytes ? WireBytes.Bytes(KeyRange.WithPrefix(span.End.Memory[..MostKeyBytes]).End) : span.End);
+        span.Start.Length > MaxBoundaryKeyBytes ? WireBytes.Wrap(span.Start.Memory[..MaxBoundaryKeyBytes]) : span.Start,
+        span.End.Length > MaxBoundaryKeyBytes ? WireBytes.Wrap(KeyRange.WithPrefix(span.End.Memory[..MaxBoundaryKeyBytes]).End) : span.End);
 }

@@ -17,21 +17,21 @@ internal static class CountQueries
         _ => ((Query.Transaction)query).Command.IsCount(),
     };
 
-    public static bool IsCount(this Selection selection) =>
+    public static bool IsCount(this EtcdRangeQuery selection) =>
         !selection.Keys.IsSingle && (selection.CountOnly || (selection.Limit > 0 && selection.IsInKeyOrder));
 
     public static bool IsCount(this TxnCommand txn) =>
         txn.Operations.Any() && txn.Operations.All(static operation => operation is TxnOp.Range { CountOnly: true, Keys.IsSingle: false });
 
     /// <summary>Returns a query that waits for all that the given range waits for, but looks only at its start key.</summary>
-    public static Query Probe(this Query query) => query switch
+    public static Query ToBarrierQuery(this Query query) => query switch
     {
         Query.Sorted { Selection: var read } =>
-            new Query.Sorted(new Selection(KeyRange.Single(read.Keys.Start), Revision: read.Revision, CountOnly: true)),
-        Query.Paged paged => Probe(paged.Range.Keys, paged.At),
-        _ => Probe(((Query.Transaction)query).Command.Operations.First().Keys(), revision: 0),
+            new Query.Sorted(new EtcdRangeQuery(KeyRange.Single(read.Keys.Start), Revision: read.Revision, CountOnly: true)),
+        Query.Paged paged => ToBarrierQuery(paged.Range.Keys, paged.AtRevision),
+        _ => ToBarrierQuery(((Query.Transaction)query).Command.Operations.First().Keys(), revision: 0),
     };
 
-    private static Query.Paged Probe(KeyRange keys, long revision) =>
+    private static Query.Paged ToBarrierQuery(KeyRange keys, long revision) =>
         new(new RangeQuery(KeyRange.Single(keys.Start.IsEmpty ? new byte[1] : keys.Start), 0, KeysOnly: false, CountOnly: true), revision);
 }

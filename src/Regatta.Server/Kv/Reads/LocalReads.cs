@@ -16,15 +16,16 @@ namespace Regatta.Server.Kv.Reads;
 /// Answers reads from this node's replica of a table, after waiting until it is as recent as the read requires. Thread-safe.
 /// </summary>
 internal sealed class LocalReads(
-    ServedTables tables, WriteGate gate, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
-    TableArrivals arrivals, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
+    ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReadScheduler scheduler, SortedReads sorted, TxnWorkLimiter cost,
+    InitialSyncTracker arrivals, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
 {
     // The page size of etcd's streams. It is small because Kubernetes opens one stream for each kind of resource at once.
-    private const int ChunkBytes = 256 << 10;
+    private const int EtcdStreamPageBytes = 256 << 10;
 
-    private static readonly ServerError Compacted = new(ErrorKind.Compacted, "the requested revision was compacted; use a newer revision");
+    private static readonly ServerError CompactedError =
+        new(ErrorKind.Compacted, "the requested revision was compacted; use a newer revision");
 
-    private static readonly ServerError NotKept = new(
+    private static readonly ServerError NoPastReadsError = new(
         ErrorKind.Compacted,
         "this revision cannot be read: reads at a past revision work only for tables that have an etcd port (etcd.listen), "
             + "and only until the revision is compacted; to see a key's earlier values, run `regatta kv history KEY -o json`");
@@ -32,55 +33,56 @@ internal sealed class LocalReads(
     private readonly int _pageBytes = (int)options.PageBytes;
 
     /// <summary>Limits concurrent streamed ranges, because a slow client holds a page of memory and a read snapshot.</summary>
-    public ViewLimit Iterations { get; } = new((int)options.MaxIterations, "IterateRange");
+    public OpenViewLimiter RangeStreamLimiter { get; } = new((int)options.MaxIterations, "IterateRange");
 
     /// <summary>
     /// Serves a read from this node. A serializable read of one key, by far the most common call, takes a fast path without a snapshot,
     /// timer or thread switch.
     /// </summary>
-    public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, Recency recency)
+    public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, FreshnessRequirement recency)
     {
-        ServedTable table = tables.GetOpen(name);
-        if (recency.ReplacedGroup != 0 || !table.HasArrived)
+        ServedTable table = tables.GetEvenIfSyncing(name);
+        if (recency.ReplacedGroupId != 0 || !table.IsInitialSyncDone)
             return FindAndReadAsync(call, name, query, recency);
-        if (!IsPoint(query) || !Freshness.NeedsNoWait(recency, table) || (!query.IsBasic() && table.Group.Reader.Revision == 0))
+        if (!IsPointRead(query) || !ReadFreshnessGate.CanReadImmediately(recency, table)
+            || (!query.IsGoCompatible() && table.Group.Reader.Revision == 0))
             return WaitAndReadAsync(call, table, query, recency);
-        ThrowOnLimits(query, table.Limits);
-        long timestamp = table.Freshness.Timestamp;
+        ThrowIfOverLimits(query, table.RequestLimits);
+        long timestamp = table.Freshness.FreshAsOf;
         ReadResult result = ReadPoint(table, query);
         return new ValueTask<ReadResult>(result with { Origin = new ReadOrigin(freshness.StalenessSince(timestamp, table)) });
     }
 
     /// <summary>Waits until this node's replica is as fresh as the read requires, and then runs the query.</summary>
-    /// <param name="running">The call's deadline if the caller has already started it, or null to start one here.</param>
+    /// <param name="callerDeadline">The call's deadline if the caller has already started it, or null to start one here.</param>
     public async ValueTask<ReadResult> WaitAndReadAsync(
-        Call call, ServedTable table, Query query, Recency recency, CallDeadline? running = null)
+        Call call, ServedTable table, Query query, FreshnessRequirement recency, CallDeadline? callerDeadline = null)
     {
-        ThrowOnLimits(query, table.Limits);
-        using CallDeadline? started = running is null ? deadlines.Start(call) : null;
-        CallDeadline deadline = running ?? started!;
-        if (!query.IsBasic())
+        ThrowIfOverLimits(query, table.RequestLimits);
+        using CallDeadline? newDeadline = callerDeadline is null ? deadlines.Start(call) : null;
+        CallDeadline deadline = callerDeadline ?? newDeadline!;
+        if (!query.IsGoCompatible())
             await gate.EnsureFirstRevisionAsync(table, deadline);
         (ReadResult result, TimeSpan? staleness) = await freshness.ReadAsync(
-            recency, table, deadline, () => AnswerAsync(table, query, deadline));
+            recency, table, deadline, () => ExecuteAsync(table, query, deadline));
         return result with { Origin = new ReadOrigin(staleness) };
     }
 
     /// <summary>Reads and sends all pages of a range from one consistent view of the table.</summary>
     public async Task<ReadOrigin> IterateAsync(
-        Call call, ByteString name, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString name, Query.Paged query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
     {
-        ServedTable table = await FindAsync(call, name, recency);
-        ThrowOnLimits(query, table.Limits);
-        long arrived = time.GetTimestamp();
+        ServedTable table = await FindTableAsync(call, name, recency);
+        ThrowIfOverLimits(query, table.RequestLimits);
+        long startedAt = time.GetTimestamp();
         while (true)
         {
             long timestamp;
             using (CallDeadline deadline = deadlines.Start(call))
                 timestamp = await freshness.WaitAsync(recency, table, deadline);
-            using IDisposable slot = Iterations.Take();
+            using IDisposable slot = RangeStreamLimiter.Acquire();
             using ITableView view = OpenView(table.Group.Reader, query.Revision);
-            if (!Freshness.IsWithin(recency, arrived, timestamp, freshness.StalenessSince(timestamp, table)))
+            if (!ReadFreshnessGate.IsWithinLimit(recency, startedAt, timestamp, freshness.StalenessSince(timestamp, table)))
                 continue;
             await SendPagesAsync(call, view, query.Range, _pageBytes, send, page => new(new ReadResult(table.Header(view.Revision), page)));
             return new ReadOrigin(freshness.StalenessSince(timestamp, table));
@@ -91,73 +93,74 @@ internal sealed class LocalReads(
     /// Sends the answer to an unfiltered selection in key order as pages, from one consistent view. The last page has the total count.
     /// </summary>
     public async Task StreamAsync(
-        Call call, ByteString name, Selection selection, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString name, EtcdRangeQuery selection, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
     {
-        ServedTable table = await FindAsync(call, name, recency);
-        Validation.ThrowOnLimits(selection.Keys, table.Limits);
+        ServedTable table = await FindTableAsync(call, name, recency);
+        RequestValidation.ThrowIfOverLimits(selection.Keys, table.RequestLimits);
         using IDisposable slot = await AdmitStreamAsync(call, table, recency);
         ITableReader reader = table.Group.Reader;
-        using ITableView view = selection.Revision > 0 ? SortedReads.OpenPast(reader, selection.Revision) : reader.OpenView();
+        using ITableView view = selection.Revision > 0 ? SortedReads.OpenPastView(reader, selection.Revision) : reader.OpenView();
         ReplyHeader header = table.Header(selection.Revision > 0 ? reader.Revision : view.Revision);
         RangeQuery range = new(selection.Keys, selection.CountOnly ? 0 : selection.Limit, selection.KeysOnly, selection.CountOnly);
-        long sent = 0;
-        await SendPagesAsync(call, view, range, Math.Min(ChunkBytes, _pageBytes), send, async page =>
+        long sentCount = 0;
+        await SendPagesAsync(call, view, range, Math.Min(EtcdStreamPageBytes, _pageBytes), send, async page =>
         {
-            sent += page.Count;
-            bool isPartial = page.More && sent != range.Limit;
-            long count = page.More && !isPartial ? (await scheduler.CountAsync(view, range.Keys, call.Cancellation)).Count : sent;
-            return new ReadResult(header, page with { Count = count }) { IsPartial = isPartial };
+            sentCount += page.Count;
+            bool isPartial = page.More && sentCount != range.Limit;
+            long count = page.More && !isPartial ? (await scheduler.CountAsync(view, range.Keys, call.Cancellation)).Count : sentCount;
+            return new ReadResult(header, page with { Count = count }) { HasMorePages = isPartial };
         });
     }
 
-    private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, Recency recency)
+    private async ValueTask<IDisposable> AdmitStreamAsync(Call call, ServedTable table, FreshnessRequirement recency)
     {
         using CallDeadline deadline = deadlines.Start(call);
         await gate.EnsureFirstRevisionAsync(table, deadline);
         await freshness.WaitAsync(recency, table, deadline);
         // etcd has no such limit, and its clients do not repeat a refused stream.
-        using CallDeadline queued = deadlines.Start(call, options.ApiStallTimeout);
-        return await Iterations.TakeAsync(queued.Token);
+        using CallDeadline queueDeadline = deadlines.Start(call, options.ApiStallTimeout);
+        return await RangeStreamLimiter.AcquireAsync(queueDeadline.Token);
     }
 
-    private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, Recency recency) =>
-        await WaitAndReadAsync(call, await FindAsync(call, name, recency), query, recency);
+    private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, FreshnessRequirement recency) =>
+        await WaitAndReadAsync(call, await FindTableAsync(call, name, recency), query, recency);
 
     /// <summary>
     /// Finds the table to read. If this node is still receiving the table's initial data, a read with a minimum revision waits for that
     /// data. Other reads wait only briefly, and only if the table was just opened.
     /// </summary>
-    private async ValueTask<ServedTable> FindAsync(Call call, ByteString name, Recency recency)
+    private async ValueTask<ServedTable> FindTableAsync(Call call, ByteString name, FreshnessRequirement recency)
     {
-        ServedTable table = tables.GetOpen(name);
-        if (recency.ReplacedGroup != 0)
+        ServedTable table = tables.GetEvenIfSyncing(name);
+        if (recency.ReplacedGroupId != 0)
         {
-            return table.Replaced is { } last && last.Group.GroupId == recency.ReplacedGroup
-                ? last
+            return table.Predecessor is { } replaced && replaced.Group.GroupId == recency.ReplacedGroupId
+                ? replaced
                 : throw ServerError.TableClosed.ToException();
         }
 
-        if (table.HasArrived)
+        if (table.IsInitialSyncDone)
             return table;
-        TimeSpan grace = arrivals.GraceLeft(table);
+        TimeSpan grace = arrivals.RemainingGrace(table);
         if (recency.MinRevision > 0 || grace > TimeSpan.Zero)
         {
             using CallDeadline deadline = deadlines.Start(call);
             using TimeLimit limit = new(recency.MinRevision > 0 ? Timeout.InfiniteTimeSpan : grace, time, deadline.Token);
-            await table.WaitForArrivalAsync(time, limit.Token);
+            await table.WaitForInitialSyncAsync(time, limit.Token);
         }
 
         // Fail if the table was replaced during the wait, because the session was checked only against the old table.
         return tables.Get(name) == table ? table : throw ServerError.TableClosed.ToException();
     }
 
-    private static bool IsPoint(Query query) =>
-        query is Query.Paged { Range.Keys.IsSingle: true, At: 0 } or Query.Sorted { Selection: { Keys.IsSingle: true, Revision: <= 0 } };
+    private static bool IsPointRead(Query query) =>
+        query is Query.Paged { Range.Keys.IsSingle: true, AtRevision: 0 }
+            or Query.Sorted { Selection: { Keys.IsSingle: true, Revision: <= 0 } };
 
     private static ReadResult ReadPoint(ServedTable table, Query query)
     {
-        Selection point = query is Query.Paged { Range: var range }
-            ? new Selection(range.Keys, KeysOnly: range.KeysOnly, CountOnly: range.CountOnly)
+        EtcdRangeQuery point = query is Query.Paged { Range: var range }
+            ? new EtcdRangeQuery(range.Keys, KeysOnly: range.KeysOnly, CountOnly: range.CountOnly)
             {
                 MinModRevision = range.MinModRevision,
                 MaxModRevision = range.MaxModRevision,
@@ -166,32 +169,33 @@ internal sealed class LocalReads(
             }
             : ((Query.Sorted)query).Selection;
         bool withValue = !point.KeysOnly && !point.CountOnly;
-        PointRead read = table.Group.Reader.Get(point.Keys.Start.Span, withValue);
+        PointReadResult read = table.Group.Reader.Get(point.Keys.Start.Span, withValue);
         bool matches = read.Found && point.Matches(read.Header);
         ImmutableArray<KeyRecord> records =
             matches && !point.CountOnly ? [new KeyRecord(point.Keys.Start, read.Header, withValue ? read.Value : default)] : [];
         // For a sorted (etcd-style) read, the count includes keys that the revision filters exclude.
-        bool counts = matches || (read.Found && query is Query.Sorted);
-        return new ReadResult(table.Header(read.Revision), new RangePage(records, More: false, counts ? 1 : 0));
+        bool isCounted = matches || (read.Found && query is Query.Sorted);
+        return new ReadResult(table.Header(read.Revision), new RangePage(records, More: false, isCounted ? 1 : 0));
     }
 
     /// <param name="revision">The revision to read, which this node must already have applied, or 0 for the newest.</param>
     private static ITableView OpenView(ITableReader table, long revision) =>
         revision == 0 ? table.OpenView()
-        : revision < table.Compacted ? throw Compacted.ToException()
-        : table.OpenPast(revision) ?? throw NotKept.ToException();
+        : revision < table.CompactRevision ? throw CompactedError.ToException()
+        : table.OpenViewAt(revision) ?? throw NoPastReadsError.ToException();
 
-    private static void ThrowOnLimits(Query query, Limits limits)
+    private static void ThrowIfOverLimits(Query query, Limits limits)
     {
         if (query is Query.Transaction txn)
-            Validation.ThrowOnLimits(txn.Command, limits);
+            RequestValidation.ThrowIfOverLimits(txn.Command, limits);
         else
-            Validation.ThrowOnLimits(query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, limits);
+            RequestValidation.ThrowIfOverLimits(
+                query is Query.Paged paged ? paged.Range.Keys : ((Query.Sorted)query).Selection.Keys, limits);
     }
 
-    private ValueTask<ReadResult> AnswerAsync(ServedTable table, Query query, CallDeadline deadline) => query switch
+    private ValueTask<ReadResult> ExecuteAsync(ServedTable table, Query query, CallDeadline deadline) => query switch
     {
-        _ when IsPoint(query) => new ValueTask<ReadResult>(ReadPoint(table, query)),
+        _ when IsPointRead(query) => new ValueTask<ReadResult>(ReadPoint(table, query)),
         Query.Paged paged => ReadPageAsync(table, paged, deadline),
         Query.Transaction txn => ReadTxnAsync(table, txn.Command, deadline),
         _ => sorted.ReadAsync(table, ((Query.Sorted)query).Selection, deadline),
@@ -209,11 +213,11 @@ internal sealed class LocalReads(
         }
         catch (RevisionCompactedException)
         {
-            throw Compacted.ToException();
+            throw CompactedError.ToException();
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired(SortedReads.TooSlow);
+            throw deadline.ExpiredError(SortedReads.TimeoutMessage);
         }
     }
 
@@ -227,16 +231,16 @@ internal sealed class LocalReads(
         try
         {
             CommandResult evaluated = txn.IsEtcd
-                ? TableQueries.EvaluateEtcd(view, txn, reader.Compacted)
+                ? TableQueries.EvaluateEtcd(view, txn, reader.CompactRevision)
                 : await scheduler.ReadAsync(
-                    () => new TxnReader(view, txn, _pageBytes), TxnCost.HasManyParts(txn), txn.IsCount(), deadline.Token);
+                    () => new TxnReader(view, txn, _pageBytes), TxnWorkLimiter.HasManyOperations(txn), txn.IsCount(), deadline.Token);
             return evaluated is TxnResult result
-                ? new ReadResult(table.Header(result.Revision), Page: null, await sorted.CompleteAsync(table, txn, result, deadline))
-                : throw Failures.Of(((TxnRefusedResult)evaluated).Reason).ToException();
+                ? new ReadResult(table.Header(result.Revision), Page: null, await sorted.AddPastReadsAsync(table, txn, result, deadline))
+                : throw RaftErrors.FromRefusal(((TxnRefusedResult)evaluated).Reason).ToException();
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired(
+            throw deadline.ExpiredError(
                 "the transaction's compares and ranges could not be read completely in time; use smaller ranges or set a later deadline");
         }
     }
@@ -248,7 +252,7 @@ internal sealed class LocalReads(
     {
         try
         {
-            using TimeLimit stalled = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Ending);
+            using TimeLimit stallTimeout = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Closing);
             if (range.CountsAll)
             {
                 await SendAsync(await scheduler.CountAsync(view, range.Keys, call.Cancellation));
@@ -256,25 +260,25 @@ internal sealed class LocalReads(
             }
 
             using RangeReader reader = new(view, range, pageBytes);
-            while (!reader.Finished)
+            while (!reader.IsFinished)
             {
                 await scheduler.CollectAsync(reader.Advance, isLarge: false, call.Cancellation);
-                await SendAsync(reader.Take());
+                await SendAsync(reader.TakeResult());
             }
 
             async Task SendAsync(RangePage page)
             {
                 ReadResult result = await toResult(page);
-                stalled.Restart(options.ApiStallTimeout);
-                await send(result, stalled.Token);
-                stalled.Restart(Timeout.InfiniteTimeSpan);
+                stallTimeout.Restart(options.ApiStallTimeout);
+                await send(result, stallTimeout.Token);
+                stallTimeout.Restart(Timeout.InfiniteTimeSpan);
             }
         }
         catch (RevisionCompactedException)
         {
-            throw Compacted.ToException();
+            throw CompactedError.ToException();
         }
-        catch (OperationCanceledException) when (view.Ending.IsCancellationRequested)
+        catch (OperationCanceledException) when (view.Closing.IsCancellationRequested)
         {
             throw ServerError.TableClosed.ToException();
         }

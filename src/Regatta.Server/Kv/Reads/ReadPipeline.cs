@@ -15,72 +15,73 @@ namespace Regatta.Server.Kv.Reads;
 /// the client's session requires, and then reads locally or forwards the read to the leader site. Thread-safe.
 /// </summary>
 internal sealed class ReadPipeline(
-    Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
-    WriteGate gate, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
-    ReaderFeedback feedback, ReplacedReads replacedReads, TimeProvider time)
+    Authorizer access, HotKeyTracker hotKeys, SessionConsistency sessions, LeaderSiteRouter router, LocalReads local,
+    ILeaderSiteForwarder leaderSite, ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReplicationWaiter catchUp,
+    TrafficCounters traffic, RingReadRouter rings, CallDeadlinePool deadlines, ReleaseFeedbackCollector feedback,
+    ReplacedTableReads replacedReads, TimeProvider time)
 {
     // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
     // way, waiting is faster than forwarding.
-    private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan WaitBeforeForwarding = TimeSpan.FromMilliseconds(100);
 
     // The default deadline of a count that has outlasted the usual one.
-    private static readonly TimeSpan CountDeadline = TimeSpan.FromHours(1);
+    private static readonly TimeSpan LongCountTimeout = TimeSpan.FromHours(1);
 
-    private static readonly ServerError NotStreamable =
+    private static readonly ServerError NotStreamableError =
         new(ErrorKind.Unimplemented, "a streamed range cannot be sorted, or filtered by revision; use Range instead");
 
     /// <summary>
     /// Runs a query. For a paged query, returns the first page. A local read of one key completes on the caller's thread.
     /// </summary>
     /// <exception cref="ServerException">The read was refused, or could not be answered before the deadline.</exception>
-    public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, Recency recency)
+    public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, FreshnessRequirement recency)
     {
         access.Authorize(call, table, query);
-        Count(table, query);
-        CallDeadline? retries = null;
+        RecordRead(table, query);
+        CallDeadline? retryDeadline = null;
         try
         {
             while (true)
             {
-                TableSnapshot before = tables.Snapshot;
-                (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
-                Task confirmed = Task.CompletedTask;
+                ServedTableSet snapshot = tables.Snapshot;
+                (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, recency);
+                Task confirmation = Task.CompletedTask;
                 try
                 {
-                    ByteString source = choice?.Ring is null ? table : choice.RingName;
-                    needed = await PrepareAsync(call, table, choice, query, needed);
-                    confirmed = rings.ConfirmAsync(call, choice, query, needed);
-                    ReadResult result = needed.Consistency == ReadConsistency.Global || call.IsFromSite
-                        ? await RouteAsync(call, source, query, needed)
-                        : await local.ReadAsync(call, source, query, needed);
-                    await confirmed;
-                    rings.Verify(call, table, choice, query, needed, result.Header);
-                    return Finish(call, table, choice, query, needed, result);
+                    ByteString source = choice?.RingTable is null ? table : choice.RingName;
+                    effective = await PrepareAsync(call, table, choice, query, effective);
+                    confirmation = rings.ConfirmAsync(call, choice, query, effective);
+                    ReadResult result = effective.Consistency == ReadConsistency.Global || call.IsFromSite
+                        ? await RouteAsync(call, source, query, effective)
+                        : await local.ReadAsync(call, source, query, effective);
+                    await confirmation;
+                    rings.VerifyChoice(call, table, choice, query, effective, result.Header);
+                    return Finish(call, table, choice, query, effective, result);
                 }
-                catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
+                catch (Exception e) when (rings.ShouldRetry(call, table, choice, e))
                 {
-                    await rings.PauseAsync(retries ??= deadlines.Start(call));
+                    await rings.DelayRetryAsync(retryDeadline ??= deadlines.Start(call));
                 }
-                catch (Exception e) when (replacedReads.ShouldRepeat(before, table, needed, e))
+                catch (Exception e) when (replacedReads.ShouldRetry(snapshot, table, effective, e))
                 {
-                    await replacedReads.PauseAsync(retries ??= deadlines.Start(call));
+                    await replacedReads.DelayRetryAsync(retryDeadline ??= deadlines.Start(call));
                 }
                 catch (ServerException e) when (e.Error.Kind == ErrorKind.DeadlineExceeded && query.IsCount()
                     && call.Deadline == DateTime.MaxValue && call.DefaultDeadline is null)
                 {
                     // If a single key can be read in time, only the counting was slow. It continues where it stopped.
-                    await ExecuteAsync(call, table, query.Probe(), recency);
-                    call.DefaultDeadline = CountDeadline;
+                    await ExecuteAsync(call, table, query.ToBarrierQuery(), recency);
+                    call.DefaultDeadline = LongCountTimeout;
                 }
                 finally
                 {
-                    await confirmed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    await confirmation.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 }
             }
         }
         finally
         {
-            retries?.Dispose();
+            retryDeadline?.Dispose();
         }
     }
 
@@ -90,51 +91,53 @@ internal sealed class ReadPipeline(
     /// <param name="query">A paged or a sorted range.</param>
     /// <param name="send">Sends a page. The call's session token is updated before the first page is sent.</param>
     public async Task<ReadOrigin> IterateAsync(
-        Call call, ByteString table, Query query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString table, Query query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
     {
-        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Of(table.ToStringUtf8(), query));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.For(table.ToStringUtf8(), query));
         if (query is Query.Sorted { Selection: { IsInKeyOrder: false } or { HasFilters: true } })
-            throw NotStreamable.ToException();
-        Count(table, query);
-        using CallDeadline retries = deadlines.Start(call);
+            throw NotStreamableError.ToException();
+        RecordRead(table, query);
+        using CallDeadline retryDeadline = deadlines.Start(call);
         bool hasSent = false;
         while (true)
         {
-            TableSnapshot before = tables.Snapshot;
-            (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
+            ServedTableSet snapshot = tables.Snapshot;
+            (StagedReadSource? choice, FreshnessRequirement effective) = await ChooseSourceAsync(call, table, query, recency);
             try
             {
-                ByteString source = choice?.Ring is null ? table : choice.RingName;
-                needed = await PrepareAsync(call, table, choice, query, needed);
-                await rings.ConfirmAsync(call, choice, query, needed);
+                ByteString source = choice?.RingTable is null ? table : choice.RingName;
+                effective = await PrepareAsync(call, table, choice, query, effective);
+                await rings.ConfirmAsync(call, choice, query, effective);
                 if (query is not Query.Paged paged)
                 {
-                    await StreamAsync(call, source, (Query.Sorted)query, needed, SendAsync);
+                    await StreamAsync(call, source, (Query.Sorted)query, effective, SendAsync);
                     return default;
                 }
 
-                if (needed.Consistency == ReadConsistency.Global)
+                if (effective.Consistency == ReadConsistency.Global)
                     gate.ThrowIfHoldingWrites();
-                return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
-                    ? leaderSite.IterateAsync(Forwarded(call, source, query, needed), paged, needed.NamedRevision, SendAsync)
-                    : local.IterateAsync(call, source, paged, needed, SendAsync)));
+                return RingReadRouter.ToClientView(
+                    choice, await (router.MustForward(call) && effective.Consistency == ReadConsistency.Global
+                        ? leaderSite.IterateAsync(
+                            CreateForwardedCall(call, source, query, effective), paged, effective.RequestedRevision, SendAsync)
+                        : local.IterateAsync(call, source, paged, effective, SendAsync)));
             }
-            catch (Exception e) when (!hasSent && rings.ShouldRepeat(call, table, choice, e))
+            catch (Exception e) when (!hasSent && rings.ShouldRetry(call, table, choice, e))
             {
-                await rings.PauseAsync(retries);
+                await rings.DelayRetryAsync(retryDeadline);
             }
-            catch (Exception e) when (!hasSent && replacedReads.ShouldRepeat(before, table, needed, e))
+            catch (Exception e) when (!hasSent && replacedReads.ShouldRetry(snapshot, table, effective, e))
             {
-                await replacedReads.PauseAsync(retries);
+                await replacedReads.DelayRetryAsync(retryDeadline);
             }
 
             Task SendAsync(ReadResult page, CancellationToken cancellationToken)
             {
                 reauthorize();
                 if (!hasSent)
-                    rings.Verify(call, table, choice, query, needed, page.Header);
+                    rings.VerifyChoice(call, table, choice, query, effective, page.Header);
                 hasSent = true;
-                return send(Finish(call, table, choice, query, needed, page), cancellationToken);
+                return send(Finish(call, table, choice, query, effective, page), cancellationToken);
             }
         }
     }
@@ -144,129 +147,142 @@ internal sealed class ReadPipeline(
     /// enough once it has the revision of that reply.
     /// </summary>
     private async Task StreamAsync(
-        Call call, ByteString table, Query.Sorted query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
+        Call call, ByteString table, Query.Sorted query, FreshnessRequirement recency, Func<ReadResult, CancellationToken, Task> send)
     {
         if (recency.Consistency == ReadConsistency.Global)
         {
-            long newest = (await RouteAsync(call, table, query.Probe(), recency)).Header.Revision;
+            long newest = (await RouteAsync(call, table, query.ToBarrierQuery(), recency)).Header.Revision;
             recency = recency with { Consistency = ReadConsistency.Local, MinRevision = Math.Max(recency.MinRevision, newest) };
         }
 
         await local.StreamAsync(call, table, query.Selection, recency, send);
     }
 
-    private void Count(ByteString table, Query query)
+    private void RecordRead(ByteString table, Query query)
     {
-        traffic.CountRead();
-        hotKeys.Count(table, query);
+        traffic.RecordRead();
+        hotKeys.Record(table, query);
     }
 
-    private ReadResult Finish(Call call, ByteString table, RingChoice? choice, Query query, in Recency needed, ReadResult result)
+    private ReadResult Finish(
+        Call call, ByteString table, StagedReadSource? choice, Query query, in FreshnessRequirement effective, ReadResult result)
     {
         // Revision 0 can mean that this site erased its copy while the read waited. Fail rather than return an empty result.
         if (result.Header.Revision == 0)
         {
             bool isErased = (choice?.Source ?? tables.Find(table))?.Group.Reader.IsErased == true;
-            if ((tables.Snapshot.Exclusion(table.Span) ?? (isErased ? ServerError.TableClosed : null)) is { } error)
+            if ((tables.Snapshot.CheckAllowed(table.Span) ?? (isErased ? ServerError.TableClosed : null)) is { } error)
                 throw error.ToException();
         }
 
         if (choice is not null)
-            result = RingReads.Present(choice, result);
-        sessions.ThrowIfGivenUp(call, table, needed);
-        sessions.Note(call, table, result.Header);
+            result = RingReadRouter.ToClientView(choice, result);
+        sessions.ThrowIfDiscarded(call, table, effective);
+        sessions.Record(call, table, result.Header);
         if (choice is not null)
-            feedback.Read(call, choice.Table.Name, query, result);
+            feedback.RecordRead(call, choice.Table.Name, query, result);
         return result;
     }
 
     /// <returns>
     /// The ring to read from (null unless the table is staged), and how fresh the data must be to satisfy both the request and its session.
     /// </returns>
-    private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
+    private async ValueTask<(StagedReadSource?, FreshnessRequirement)> ChooseSourceAsync(
+        Call call, ByteString table, Query query, FreshnessRequirement recency)
     {
         if (recency.Consistency == ReadConsistency.Site)
             router.ThrowIfStalled(table);
-        ServedTable? found = tables.Find(table);
+        ServedTable? served = tables.Find(table);
         // A table that is missing here might just not have been replicated yet. Only the leader site knows whether it exists.
-        if (found is null && (recency.MaxStalenessMs > 0 || (recency.MinRevision > 0 && call.AllowsForwarding)))
+        if (served is null && (recency.MaxStalenessMs > 0 || (recency.MinRevision > 0 && call.AllowsForwarding)))
             recency = recency with { Consistency = ReadConsistency.Global };
-        if (found is null && recency.Consistency != ReadConsistency.Local
+        if (served is null && recency.Consistency != ReadConsistency.Local
             && (gate.IsLeaderSite || recency.Consistency == ReadConsistency.Site))
         {
             using CallDeadline deadline = deadlines.Start(call);
-            found = await router.FindNewAsync(table, deadline);
+            served = await router.CatchUpAndFindAsync(table, deadline);
         }
 
-        if (found?.Replaced is not null && tables.FindReplaced(table) is { } replaced && rings.Choose(call, replaced) is var former
-            && !call.IsFromSite && sessions.Allows(call, table, replaced)
-            && await replacedReads.AdmitAsync(call, found, former?.Ring ?? replaced, query, recency) is { } left)
+        if (served?.Predecessor is not null && tables.FindReplaced(table) is { } replaced
+            && rings.Choose(call, replaced) is var replacedChoice && !call.IsFromSite && sessions.CanReadReplaced(call, table, replaced)
+            && await replacedReads.AdmitAsync(call, served, replacedChoice?.RingTable ?? replaced, query, recency) is { } remaining)
         {
             if (query is Query.Paged range)
-                Validation.ThrowOnForm(table, range.Range);
-            return (former, former?.Ring is null ? left with { ReplacedGroup = replaced.Group.GroupId } : left);
+                RequestValidation.ThrowIfMalformed(table, range.Range);
+            return (replacedChoice, replacedChoice?.RingTable is null
+                ? remaining with { ReplacedGroupId = replaced.Group.GroupId }
+                : remaining);
         }
 
-        if (found is { Group.Reader.Staging.IsStaged: true })
-            await rings.ConfirmStagedAsync(call, found, sessions.Claimed(call, table), Math.Max(recency.MinRevision, query.Revision));
-        long seen = await sessions.BeginAsync(call, table);
-        long least = Math.Max(recency.MinRevision, seen);
+        if (served is { Group.Reader.Staging.IsStaged: true })
+            await rings.ConfirmStagedAsync(
+                call, served, sessions.GetTokenRevision(call, table), Math.Max(recency.MinRevision, query.Revision));
+        long sessionRevision = await sessions.BeginAsync(call, table);
+        long minRevision = Math.Max(recency.MinRevision, sessionRevision);
         if (query is Query.Paged paged)
         {
-            Validation.ThrowOnForm(table, paged.Range);
-            least = Math.Max(least, paged.Revision);
+            RequestValidation.ThrowIfMalformed(table, paged.Range);
+            minRevision = Math.Max(minRevision, paged.Revision);
         }
 
         // Look the table up again: the session check might have waited for a newer table of the same name.
         if (call.Session is not null)
-            found = tables.Find(table);
-        if (found is null && least > 0 && recency.Consistency != ReadConsistency.Global && tables.Snapshot.Fault(table.Span) is null)
-            found = await router.RunAsync(call, table, _ => new(tables.Find(table)), deadline => AwaitAsync(call, table, query, deadline));
-        return (rings.Choose(call, found), recency with { MinRevision = least, NamedRevision = recency.MinRevision, SeenRevision = seen });
+            served = tables.Find(table);
+        if (served is null && minRevision > 0 && recency.Consistency != ReadConsistency.Global
+            && tables.Snapshot.FindFault(table.Span) is null)
+            served = await router.RunAsync(
+                call, table, _ => new(tables.Find(table)), deadline => WaitForTableAsync(call, table, query, deadline));
+        return (rings.Choose(call, served), recency with
+        {
+            MinRevision = minRevision,
+            RequestedRevision = recency.MinRevision,
+            SessionRevision = sessionRevision,
+        });
     }
 
     /// <summary>
     /// Waits for a missing table to be replicated to this node. Asks the leader site first, and throws if the table does not exist there.
     /// </summary>
-    private async Task<ServedTable?> AwaitAsync(Call call, ByteString table, Query query, CallDeadline deadline)
+    private async Task<ServedTable?> WaitForTableAsync(Call call, ByteString table, Query query, CallDeadline deadline)
     {
-        ForwardedCall question = router.Prepare(call, table, comparesHistory: false) with { IgnoresSession = true };
-        string why = "it exists at the leader site";
+        ForwardedCall forwarded = router.PrepareForwardedCall(call, table, comparesHistory: false) with { IgnoresSession = true };
+        string reason = "it exists at the leader site";
         try
         {
-            await leaderSite.ReadAsync(question, query, minRevision: 0, deadline);
+            await leaderSite.ReadAsync(forwarded, query, minRevision: 0, deadline);
         }
         catch (ServerException e) when (e.Error.Kind is not (ErrorKind.TableNotFound or ErrorKind.NotLeaderSite))
         {
-            why = $"the leader site has not said whether it exists ({e.Error.Message})";
+            reason = $"the leader site has not said whether it exists ({e.Error.Message})";
         }
 
-        bool IsKnown(NextChange next)
+        bool IsKnown(ChangeWaiter waiter)
         {
-            next.Of(tables.Published);
-            return tables.Find(table) is not null || tables.Snapshot.Fault(table.Span) is not null;
+            waiter.Register(tables.TablesPublished);
+            return tables.Find(table) is not null || tables.Snapshot.FindFault(table.Span) is not null;
         }
 
-        return await NextChange.TryUntilAsync(IsKnown, time, deadline.Token)
+        return await ChangeWaiter.TryWaitUntilAsync(IsKnown, time, deadline.Token)
             ? tables.Find(table)
-            : throw deadline.NotArrived($"the table has not been replicated to this node yet, and {why}");
+            : throw deadline.NotArrivedError($"the table has not been replicated to this node yet, and {reason}");
     }
 
     /// <summary>Decides whether this site can answer a read itself. May wait for the local copy of the table to catch up.</summary>
     /// <returns>
     /// The freshness requirement to use. The read is forwarded to the leader site only if the returned consistency is Global.
     /// </returns>
-    private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, RingChoice? choice, Query query, Recency recency)
+    private async ValueTask<FreshnessRequirement> PrepareAsync(
+        Call call, ByteString table, StagedReadSource? choice, Query query, FreshnessRequirement recency)
     {
         if (choice is not null)
         {
-            RingReads.Admit(call, choice, query, recency);
+            RingReadRouter.ValidateChoice(call, choice, query, recency);
             // Fail now if the session's revision is from another ring, because this ring's table would never reach it.
-            sessions.ThrowIfGivenUp(call, table, recency);
-            table = choice.Ring is null ? table : choice.RingName;
+            sessions.ThrowIfDiscarded(call, table, recency);
+            table = choice.RingTable is null ? table : choice.RingName;
         }
 
-        if (recency.ReplacedGroup != 0)
+        if (recency.ReplacedGroupId != 0)
             return recency;
         // A read at a specific revision gives the same result at every site, so there is no need to ask the leader site.
         if (query.Revision > 0 && query is Query.Paged)
@@ -275,12 +291,12 @@ internal sealed class ReadPipeline(
             && query.Revision <= tables.Find(table)?.Group.Reader.Revision)
             return recency with { Consistency = ReadConsistency.Site };
 
-        bool lags = recency.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
-            && !await CatchesUpAsync(table, recency, call.Cancellation);
-        return lags ? recency with { Consistency = ReadConsistency.Global } : recency;
+        bool isLagging = recency.Consistency != ReadConsistency.Global && !gate.IsLeaderSite && call.AllowsForwarding
+            && !await TryCatchUpAsync(table, recency, call.Cancellation);
+        return isLagging ? recency with { Consistency = ReadConsistency.Global } : recency;
     }
 
-    private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, Recency recency) => router.RunAsync(
+    private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, FreshnessRequirement recency) => router.RunAsync(
         call,
         table,
         deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
@@ -292,42 +308,47 @@ internal sealed class ReadPipeline(
     /// site's to detect divergence. Second, this node holds the reply until it has applied the reply's revision, so that a later read
     /// cannot return older data.
     /// </remarks>
-    private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
+    private async Task<ReadResult> ForwardAsync(
+        Call call, ByteString table, Query query, FreshnessRequirement recency, CallDeadline deadline)
     {
-        ForwardedCall forwarded = Forwarded(call, table, query, recency).CheckCompares((query as Query.Transaction)?.Command);
-        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.NamedRevision, deadline);
+        ForwardedCall forwarded =
+            CreateForwardedCall(call, table, query, recency).ThrowIfComparesUnsupported((query as Query.Transaction)?.Command);
+        ReadResult result = await leaderSite.ReadAsync(forwarded, query, recency.RequestedRevision, deadline);
         try
         {
-            if (call.HasEtcdRules && !forwarded.IsToGoRegatta)
+            if (call.HasEtcdSemantics && !forwarded.IsToGoRegatta)
                 await catchUp.WaitAsync(table, result.Header, deadline.Token);
             return result;
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.NotArrived($"the leader site has revision {result.Header.Revision} of the table, and this node does not");
+            throw deadline.NotArrivedError($"the leader site has revision {result.Header.Revision} of the table, and this node does not");
         }
     }
 
-    private ForwardedCall Forwarded(Call call, ByteString table, Query query, in Recency recency) =>
-        router.Prepare(call, table, recency.ComparesHistory || !query.IsBasic()) with { SeenRevision = recency.SeenRevision };
+    private ForwardedCall CreateForwardedCall(Call call, ByteString table, Query query, in FreshnessRequirement recency) =>
+        router.PrepareForwardedCall(call, table, recency.ChecksDivergence || !query.IsGoCompatible()) with
+        {
+            SeenRevision = recency.SessionRevision,
+        };
 
     /// <summary>
     /// Waits briefly for this node to reach the read's minimum revision, and returns whether the node is fresh enough for the read. Returns
     /// false at once if the staleness bound is not met, because waiting for that would take as long as forwarding the read.
     /// </summary>
-    private async ValueTask<bool> CatchesUpAsync(ByteString name, Recency recency, CancellationToken cancellationToken)
+    private async ValueTask<bool> TryCatchUpAsync(ByteString name, FreshnessRequirement recency, CancellationToken cancellationToken)
     {
         // If the table is unknown or damaged here, the read itself reports that.
         if (tables.Find(name) is not { } table)
             return true;
-        if (!table.HasArrived)
+        if (!table.IsInitialSyncDone)
             return false;
-        if (recency.MaxStalenessMs > 0 && !freshness.IsMet(recency.MaxStalenessMs, table))
+        if (recency.MaxStalenessMs > 0 && !freshness.IsFreshEnough(recency.MaxStalenessMs, table))
             return false;
         if (recency.MinRevision <= table.Group.Reader.Revision)
             return true;
 
-        using TimeLimit limit = new(ForwardAfter, time, cancellationToken);
+        using TimeLimit limit = new(WaitBeforeForwarding, time, cancellationToken);
         try
         {
             await table.Group.WaitForRevisionAsync(recency.MinRevision, limit.Token);

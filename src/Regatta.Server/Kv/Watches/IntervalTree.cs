@@ -13,7 +13,7 @@ namespace Regatta.Server.Kv.Watches;
 internal sealed class IntervalTree<T>
     where T : class
 {
-    private readonly Random _priorities = new(0);
+    private readonly Random _priorityGenerator = new(0);
     private Node? _root;
 
     public bool IsEmpty => _root is null;
@@ -30,14 +30,13 @@ internal sealed class IntervalTree<T>
         return node?.Value;
     }
 
-    /// <summary>Finds all ranges that contain the key, and appends their values to <c>found</c>.</summary>
-    public void FindContaining(ReadOnlySpan<byte> key, List<T> found) => FindContaining(_root, key, found);
+    public void FindContaining(ReadOnlySpan<byte> key, List<T> results) => FindContaining(_root, key, results);
 
     /// <param name="range">The range to add. It must not already be in the tree.</param>
     public void Add(in KeyRange range, T value)
     {
         (Node? before, Node? after) = Split(_root, range);
-        _root = Join(Join(before, new Node(range, value, _priorities.Next()).With(null, null)), after);
+        _root = Join(Join(before, new Node(range, value, _priorityGenerator.Next()).SetChildren(null, null)), after);
     }
 
     public void Remove(in KeyRange range)
@@ -51,15 +50,15 @@ internal sealed class IntervalTree<T>
     private static IEnumerable<T> ValuesOf(Node? node) =>
         node is null ? [] : ValuesOf(node.Left).Append(node.Value).Concat(ValuesOf(node.Right));
 
-    private static void FindContaining(Node? node, ReadOnlySpan<byte> key, List<T> found)
+    private static void FindContaining(Node? node, ReadOnlySpan<byte> key, List<T> results)
     {
-        for (; node is not null && (node.GreatestEnd is not { } end || key.SequenceCompareTo(end.Span) <= 0); node = node.Right)
+        for (; node is not null && (node.MaxEnd is not { } end || key.SequenceCompareTo(end.Span) <= 0); node = node.Right)
         {
-            FindContaining(node.Left, key, found);
+            FindContaining(node.Left, key, results);
             if (key.SequenceCompareTo(node.Range.Start.Span) < 0)
                 return;
             if (node.Range.Contains(key))
-                found.Add(node.Value);
+                results.Add(node.Value);
         }
     }
 
@@ -69,17 +68,17 @@ internal sealed class IntervalTree<T>
         if (node is null || Compare(range, node.Range) is not (not 0 and var order))
             return (node?.Left, node?.Right);
         (Node? before, Node? after) = Split(order < 0 ? node.Left : node.Right, range);
-        return order < 0 ? (before, node.With(after, node.Right)) : (node.With(node.Left, before), after);
+        return order < 0 ? (before, node.SetChildren(after, node.Right)) : (node.SetChildren(node.Left, before), after);
     }
 
     private static Node? Join(Node? before, Node? after) => before is null || after is null ? before ?? after
-        : before.Priority > after.Priority ? before.With(before.Left, Join(before.Right, after))
-        : after.With(Join(before, after.Left), after.Right);
+        : before.Priority > after.Priority ? before.SetChildren(before.Left, Join(before.Right, after))
+        : after.SetChildren(Join(before, after.Left), after.Right);
 
-    private static int Compare(in KeyRange one, in KeyRange other) =>
-        one.Start.Span.SequenceCompareTo(other.Start.Span) is not 0 and var byStart ? byStart
-        : one.Kind != other.Kind ? (int)one.Kind - (int)other.Kind
-        : one.End.Span.SequenceCompareTo(other.End.Span);
+    private static int Compare(in KeyRange first, in KeyRange second) =>
+        first.Start.Span.SequenceCompareTo(second.Start.Span) is not 0 and var byStart ? byStart
+        : first.Kind != second.Kind ? (int)first.Kind - (int)second.Kind
+        : first.End.Span.SequenceCompareTo(second.End.Span);
 
     /// <summary>A treap node, which holds one range and its value. Its priority is at least as high as that of its descendants.</summary>
     private sealed class Node(KeyRange range, T value, int priority)
@@ -95,23 +94,23 @@ internal sealed class IntervalTree<T>
         public Node? Right { get; private set; }
 
         /// <summary>An upper bound on the keys in this subtree's ranges. Null if any of the ranges is unbounded.</summary>
-        public ReadOnlyMemory<byte>? GreatestEnd { get; private set; }
+        public ReadOnlyMemory<byte>? MaxEnd { get; private set; }
 
-        public Node With(Node? left, Node? right)
+        public Node SetChildren(Node? left, Node? right)
         {
-            (Left, Right, GreatestEnd) = (left, right, null);
+            (Left, Right, MaxEnd) = (left, right, null);
             if (range.Kind != KeyRangeKind.From)
-                GreatestEnd = range.IsSingle ? range.Start : range.End;
-            Cover(left);
-            Cover(right);
+                MaxEnd = range.IsSingle ? range.Start : range.End;
+            ExtendMaxEnd(left);
+            ExtendMaxEnd(right);
             return this;
         }
 
-        private void Cover(Node? child)
+        private void ExtendMaxEnd(Node? child)
         {
-            if (child is not null && GreatestEnd is { } own
-                && (child.GreatestEnd is not { } end || end.Span.SequenceCompareTo(own.Span) > 0))
-                GreatestEnd = child.GreatestEnd;
+            if (child is not null && MaxEnd is { } current
+                && (child.MaxEnd is not { } end || end.Span.SequenceCompareTo(current.Span) > 0))
+                MaxEnd = child.MaxEnd;
         }
     }
 }

@@ -11,30 +11,30 @@ namespace Regatta.Server.Kv.Watches;
 internal sealed partial class OpenWatch
 {
     /// <summary>Whether the Created message for this watch has been queued for the client.</summary>
-    public volatile bool HasBegun;
+    public volatile bool HasStarted;
 
     /// <summary>
     /// Whether the client gets the table's chain hash (a hash of all changes). This needs read access to the whole table, because the hash
     /// could be used to guess the values of other keys.
     /// </summary>
-    public volatile bool HasHashes;
+    public volatile bool IncludesChainHash;
 
     /// <summary>The error that ends the watch because the client has lost access. Null while the watch is allowed.</summary>
-    public volatile ServerError? Forbidden;
+    public volatile ServerError? AccessError;
 
     private readonly Lock _gate = new();
-    private readonly RingAlias _alias;
-    private readonly Func<ServedTable, TableWatches> _watchesOf;
-    private readonly Action<OpenWatch> _isReady;
+    private readonly RingAlias _ringAlias;
+    private readonly Func<ServedTable, TableWatches> _getTableWatches;
+    private readonly Action<OpenWatch> _onReady;
     private bool _isClosed;
 
-    /// <param name="isReady">Called when the watch has something to send.</param>
+    /// <param name="onReady">Called when the watch has something to send.</param>
     public OpenWatch(
         WatchCommand.Create request, ServedTable table, ServedTable source, WatchStart start, RingAlias alias,
-        Func<ServedTable, TableWatches> watchesOf, Action<OpenWatch> isReady)
+        Func<ServedTable, TableWatches> getWatches, Action<OpenWatch> onReady)
     {
-        (Request, Table, Source, Start, _told) = (request, table, source, start, start.Revision - 1);
-        (_alias, _watchesOf, _isReady) = (alias, watchesOf, isReady);
+        (Request, Table, SourceTable, Start, _reportedRevision) = (request, table, source, start, start.Revision - 1);
+        (_ringAlias, _getTableWatches, _onReady) = (alias, getWatches, onReady);
         Watch = Open();
     }
 
@@ -46,20 +46,24 @@ internal sealed partial class OpenWatch
     public ServedTable Table { get; }
 
     /// <summary>The table that the events come from: <see cref="Table"/>, or this site's ring table if the table is staged.</summary>
-    public ServedTable Source { get; private set; }
+    public ServedTable SourceTable { get; private set; }
 
-    /// <summary>A reply header for the watched table. Its revision is the newest revision of <c>Source</c>, as shown to clients.</summary>
-    public ReplyHeader Newest =>
-        Source == Table ? Table.Header() : Table.Header(Source.Group.Reader.Staging.Shown(Source.Group.Reader.Revision));
+    /// <summary>
+    /// A reply header for the watched table. Its revision is the newest revision of <c>SourceTable</c>, as shown to clients.
+    /// </summary>
+    public ReplyHeader LatestHeader =>
+        SourceTable == Table
+            ? Table.Header()
+            : Table.Header(SourceTable.Group.Reader.Staging.ToClientRevision(SourceTable.Group.Reader.Revision));
 
     /// <summary>The client's address and port.</summary>
-    public required string Connection { get; init; }
+    public required string ClientAddress { get; init; }
 
     /// <summary>
     /// Whether the watch's start revision was ahead of the table when the watch opened. Such a revision might come from another incarnation
     /// of the table.
     /// </summary>
-    public required bool IsAhead { get; init; }
+    public required bool StartedInFuture { get; init; }
 
     /// <summary>
     /// Identifies the watch's client and key range, for tracking whether the client keeps running after it receives a staged release. Null
@@ -67,23 +71,22 @@ internal sealed partial class OpenWatch
     /// </summary>
     public ReaderId? Reader { get; set; }
 
-    /// <summary>Where the watch started in the history of <c>Source</c>, the table that its events come from.</summary>
+    /// <summary>Where the watch started in the history of <c>SourceTable</c>, the table that its events come from.</summary>
     public WatchStart Start { get; private set; }
 
     public Watch Watch { get; private set; }
 
     /// <summary>The revision of the last event sent, or 0 if none. Used only by the stream's sending loop.</summary>
-    public long LastSent { get; set; }
+    public long LastSentRevision { get; set; }
 
-    /// <summary>Queues the watch, so that the stream's sending loop checks whether it has anything to send.</summary>
-    public void Wake() => _isReady(this);
+    public void Wake() => _onReady(this);
 
-    public void AskForProgress()
+    public void RequestProgress()
     {
         lock (_gate)
         {
-            _owesProgress = true;
-            Watch.AskForProgress();
+            _isProgressPending = true;
+            Watch.RequestProgress();
         }
     }
 
@@ -96,11 +99,10 @@ internal sealed partial class OpenWatch
         }
     }
 
-    /// <summary>Rewinds the watch, so that events that were read but not sent are read again.</summary>
-    public void Repeat(WatchItem.Events unsent)
+    public void Rewind(WatchItem.Events unsent)
     {
-        _told = _toldBefore;
-        Watch = Watch.Again(unsent);
+        _reportedRevision = _previousReportedRevision;
+        Watch = Watch.RestartFrom(unsent);
         Watch.Start();
     }
 }

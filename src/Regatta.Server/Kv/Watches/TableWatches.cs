@@ -13,36 +13,35 @@ namespace Regatta.Server.Kv.Watches;
 /// </summary>
 internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
 {
-    private static readonly TimeSpan Glance = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan RollbackCheckInterval = TimeSpan.FromSeconds(1);
 
     private const int PageBytes = 256 << 10;
 
     // If a revision contains more events than this, the shared changelog reader does not deliver it. Each watch reads it on its own.
-    private const int LargestShared = 4096;
+    private const int MaxSharedEventsPerRevision = 4096;
 
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _stopping = new();
-    private readonly IntervalTree<WatchGroup> _groups = new();
-    private readonly HashSet<Watch> _unproven = [];
+    private readonly IntervalTree<WatchGroup> _groupsByKeyRange = new();
+    private readonly HashSet<Watch> _awaitingHistoryCheck = [];
     private readonly HashSet<Watch> _awaitingProgress = [];
-    private readonly List<WatchGroup> _matches = [];
-    private readonly List<WatchGroup> _touched = [];
-    private readonly List<Watch> _detached = [];
-    private readonly List<WatchEvent> _events = [];
-    private RevisionEvents _reading = new(null);
-    private Task _tail = Task.CompletedTask;
+    private readonly List<WatchGroup> _matchingGroups = [];
+    private readonly List<WatchGroup> _groupsWithEvents = [];
+    private readonly List<Watch> _toDetach = [];
+    private readonly List<WatchEvent> _revisionEvents = [];
+    private RevisionEventDecoder _decoder = new(null);
+    private Task _changelogTailTask = Task.CompletedTask;
     private bool _isRunning;
     private bool _isDisposed;
 
     /// <summary>The next revision to deliver to the watches that have caught up.</summary>
-    private long _next;
+    private long _nextRevision;
 
-    /// <summary>Creates a <see cref="Watch"/> on the given keys, starting at the given revision.</summary>
-    public Watch Watch(WatchedKeys keys, WatchStart start, Action<Watch> isReady)
+    public Watch Watch(WatchedKeys keys, WatchStart start, Action<Watch> onReady)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(start.Revision, 1, nameof(start));
-        ArgumentOutOfRangeException.ThrowIfNegative(start.Skip, nameof(start));
-        return new Watch(this, keys, start, isReady);
+        ArgumentOutOfRangeException.ThrowIfNegative(start.EventsToSkip, nameof(start));
+        return new Watch(this, keys, start, onReady);
     }
 
     /// <summary>
@@ -55,8 +54,8 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         lock (_gate)
         {
             _isDisposed = true;
-            tail = _tail;
-            EndAll(new WatchEnd.Replaced());
+            tail = _changelogTailTask;
+            EndAll(new WatchEndReason.Replaced());
         }
 
         await _stopping.CancelAsync().ConfigureAwait(false);
@@ -65,68 +64,67 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     }
 
     /// <summary>The revision of the table's latest history break, or 0 if there is none. A watch cannot continue across a break.</summary>
-    internal long Break => group.Reader.Break.Revision;
+    internal long HistoryBreakRevision => group.Reader.Break.Revision;
 
-    /// <inheritdoc cref="ITableReader.Retracted"/>
-    internal long Retracted => group.Reader.Retracted;
+    /// <inheritdoc cref="ITableReader.MinWatchRevision"/>
+    internal long RetractedRevision => group.Reader.MinWatchRevision;
 
-    internal IChangeReader Open(long from) => group.Reader.OpenChanges(from, ChangeParts.RemovedKeys);
+    internal IChangeReader OpenChanges(long fromRevision) => group.Reader.OpenChanges(fromRevision, ChangeParts.RemovedKeys);
 
     /// <summary>
     /// Whether the given revision is still part of the table's history, which is checked by comparing hashes. Returns null if the revision
     /// was compacted and cannot be checked.
     /// </summary>
-    internal bool? Has(WatchedRevision revision)
+    internal bool? IsInHistory(WatchedRevision revision)
     {
         ITableReader reader = group.Reader;
         if (revision.Number > reader.Revision)
             return false;
-        ChainRead here = reader.ReadChain(revision.Number);
-        return here.Found ? here.Chain == revision.Chain : null;
+        ChainHashLookup local = reader.ReadChainHash(revision.Number);
+        return local.Found ? local.Chain == revision.Chain : null;
     }
 
-    /// <summary>Creates a reader that looks up previous values (etcd's <c>prev_kv</c>) for one watch.</summary>
-    internal PreviousValues OpenPrevious() => new((revision, parts) => group.Reader.OpenChanges(revision, parts));
+    internal PreviousValueReader OpenPreviousValues() => new((revision, parts) => group.Reader.OpenChanges(revision, parts));
 
     /// <summary>Tries to subscribe a caught-up watch to the shared changelog reader. Starts the reader if it is not running.</summary>
-    internal Joining Join(Watch watch, in WatchPosition at)
+    internal WatchJoinResult JoinSharedReader(Watch watch, in WatchPosition position)
     {
-        TaskCompletionSource? begin = null;
+        TaskCompletionSource? startSignal = null;
         lock (_gate)
         {
             if (_isDisposed)
                 throw new TableClosedException("The watches of the table have ended.");
             if (watch.IsClosed)
-                return Joining.Joined;
+                return WatchJoinResult.Joined;
             if (!_isRunning)
-                begin = Begin(at);
-            if (_next > at.Next)
-                return Joining.NotYet;
-            bool isComparable = _next == at.Next && _reading.Chain is not null && at.Before is not null;
-            if (isComparable && _reading.Chain != at.Before)
-                return Joining.OtherHistory;
-            if (!isComparable && at.Before is not null)
-                _unproven.Add(watch);
+                startSignal = StartReader(position);
+            if (_nextRevision > position.NextRevision)
+                return WatchJoinResult.Behind;
+            bool isComparable = _nextRevision == position.NextRevision && _decoder.Chain is not null && position.PreviousChain is not null;
+            if (isComparable && _decoder.Chain != position.PreviousChain)
+                return WatchJoinResult.OtherHistory;
+            if (!isComparable && position.PreviousChain is not null)
+                _awaitingHistoryCheck.Add(watch);
             Add(watch);
-            watch.GoLive();
+            watch.MarkSynced();
         }
 
         // Start the shared reader outside the lock, because SetResult can run it synchronously on this thread.
-        begin?.SetResult();
-        return Joining.Joined;
+        startSignal?.SetResult();
+        return WatchJoinResult.Joined;
     }
 
     /// <summary>
     /// Tries to move a watch back to the changelog reader that all caught-up watches share. Fails if that reader is not running or is
     /// already past the watch's position.
     /// </summary>
-    internal bool TryRejoin(Watch watch, in WatchPosition at)
+    internal bool TryRejoin(Watch watch, in WatchPosition position)
     {
         lock (_gate)
-            return _isRunning && !_isDisposed && Join(watch, at) == Joining.Joined;
+            return _isRunning && !_isDisposed && JoinSharedReader(watch, position) == WatchJoinResult.Joined;
     }
 
-    internal void Leave(Watch watch)
+    internal void LeaveSharedReader(Watch watch)
     {
         lock (_gate)
         {
@@ -136,11 +134,11 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     }
 
     /// <summary>Returns a progress notification if one was requested and the watch has sent all of its events, otherwise null.</summary>
-    internal WatchItem.Progress? Progress(Watch watch)
+    internal WatchItem.Progress? TakeProgress(Watch watch)
     {
         lock (_gate)
         {
-            WatchItem.Progress? progress = watch.TakeProgress(_next, _reading.Chain);
+            WatchItem.Progress? progress = watch.TakeProgress(_nextRevision, _decoder.Chain);
             if (watch.IsProgressDue && !watch.IsClosed)
                 _awaitingProgress.Add(watch);
             return progress;
@@ -148,59 +146,60 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     }
 
     [SuppressMessage("Design", "CA1031", Justification = "Every error of the reader is reported to the watches.")]
-    private async Task TailAsync(Task begin)
+    private async Task TailAsync(Task startSignal)
     {
         try
         {
-            await begin.ConfigureAwait(false);
-            IChangeReader changes = Open(_next);
-            while (IsWanted())
+            await startSignal.ConfigureAwait(false);
+            IChangeReader changes = OpenChanges(_nextRevision);
+            while (ContinueIfWatched())
             {
-                if (!await ComesAsync().ConfigureAwait(false))
+                if (!await WaitForNextRevisionAsync().ConfigureAwait(false))
                 {
-                    Stop(new WatchEnd.Replaced());
+                    Stop(new WatchEndReason.Replaced());
                     return;
                 }
 
                 switch (changes.Read(PageBytes))
                 {
-                    case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
-                        Stop(new WatchEnd.Replaced());
+                    case ChangelogRead.Records { Items: [var first, ..] } when !_decoder.ContinuesHistory(first):
+                        Stop(new WatchEndReason.Replaced());
                         return;
                     case ChangelogRead.Records { Items: var records }:
-                        if (!TakeAll(records))
+                        if (!TryDispatchAll(records))
                             return;
                         break;
                     case ChangelogRead.Compacted compacted:
-                        Stop(new WatchEnd.Compacted(compacted.Oldest));
+                        Stop(new WatchEndReason.Compacted(compacted.OldestRevision));
                         return;
                 }
             }
         }
         catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
-            Stop(new WatchEnd.Replaced());
+            Stop(new WatchEndReason.Replaced());
         }
         catch (Exception e)
         {
-            Stop(new WatchEnd.Failed(e));
+            Stop(new WatchEndReason.Failed(e));
         }
     }
 
     /// <summary>Waits for the next revision.</summary>
     /// <returns>False if the table was rolled back to before the last delivered revision, so that the next one might never come.</returns>
-    private async ValueTask<bool> ComesAsync()
+    private async ValueTask<bool> WaitForNextRevisionAsync()
     {
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
-        Task next = group.WaitForRevisionAsync(_next, ending.Token).AsTask();
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
+        Task next = group.WaitForRevisionAsync(_nextRevision, cancellation.Token).AsTask();
         try
         {
             // Wake up periodically to check whether the table's revision has gone backwards. Keep awaiting the same task, because
             // cancelling and restarting the wait would throw several exceptions each time, for every idle table.
-            while (await Task.WhenAny(next, Task.Delay(time.Align(Glance), time, ending.Token)).ConfigureAwait(false) != next)
+            while (await Task.WhenAny(next, Task.Delay(time.Align(RollbackCheckInterval), time, cancellation.Token)).ConfigureAwait(false)
+                != next)
             {
-                ending.Token.ThrowIfCancellationRequested();
-                if (group.Reader.Revision < _next - 1)
+                cancellation.Token.ThrowIfCancellationRequested();
+                if (group.Reader.Revision < _nextRevision - 1)
                     return false;
             }
 
@@ -209,7 +208,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         }
         finally
         {
-            CancelNow(ending);
+            CancelNow(cancellation);
         }
     }
 
@@ -220,24 +219,25 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     /// Starts the shared reader at the watch's position. If that is a future revision, starts right after the table's newest revision
     /// instead, so that watches with earlier positions can still join.
     /// </summary>
-    private TaskCompletionSource Begin(in WatchPosition at)
+    private TaskCompletionSource StartReader(in WatchPosition position)
     {
-        TaskCompletionSource begin = new();
-        _next = Math.Min(at.Next, group.Reader.Revision + 1);
-        _reading = new RevisionEvents(_next == at.Next && at.IsProven ? at.Before : null);
-        _events.Clear();
+        TaskCompletionSource startSignal = new();
+        _nextRevision = Math.Min(position.NextRevision, group.Reader.Revision + 1);
+        _decoder =
+            new RevisionEventDecoder(_nextRevision == position.NextRevision && position.IsHistoryVerified ? position.PreviousChain : null);
+        _revisionEvents.Clear();
         _isRunning = true;
-        _tail = TailAsync(begin.Task);
-        return begin;
+        _changelogTailTask = TailAsync(startSignal.Task);
+        return startSignal;
     }
 
-    private bool IsWanted()
+    private bool ContinueIfWatched()
     {
         lock (_gate)
-            return _isRunning = !_groups.IsEmpty;
+            return _isRunning = !_groupsByKeyRange.IsEmpty;
     }
 
-    private void Stop(WatchEnd end)
+    private void Stop(WatchEndReason end)
     {
         lock (_gate)
         {
@@ -250,7 +250,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     /// <returns>
     /// False if a revision has too many events to share. The caller must then stop, and each watch reads the changelog on its own.
     /// </returns>
-    private bool TakeAll(ImmutableArray<StoredChange> records)
+    private bool TryDispatchAll(ImmutableArray<StoredChange> records)
     {
         lock (_gate)
         {
@@ -258,25 +258,25 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
             {
                 // End watches only if a history break caused the jump in revisions. A staged release also skips revisions, but discards no
                 // writes.
-                if (record.Revision > _next && record.Revision <= Break)
+                if (record.Revision > _nextRevision && record.Revision <= HistoryBreakRevision)
                     EndBefore(record.Revision);
-                if (_unproven.Count > 0 && _reading.IsComplete)
-                    Prove(record);
-                _reading.Take(record, _events);
-                if (_events.Count > LargestShared)
+                if (_awaitingHistoryCheck.Count > 0 && _decoder.IsRevisionComplete)
+                    VerifyWatches(record);
+                _decoder.Decode(record, _revisionEvents);
+                if (_revisionEvents.Count > MaxSharedEventsPerRevision)
                 {
                     // This revision is too large to share, so each watch must read it on its own. Stop the shared reader before releasing
                     // the lock, or a watch could join in mid-revision and miss the first events.
-                    _detached.AddRange(All());
+                    _toDetach.AddRange(AllWatches());
                     Detach();
                     return _isRunning = false;
                 }
 
-                if (!_reading.IsComplete)
+                if (!_decoder.IsRevisionComplete)
                     continue;
-                HandOut();
-                _events.Clear();
-                _next = _reading.Revision + 1;
+                DispatchRevision();
+                _revisionEvents.Clear();
+                _nextRevision = _decoder.Revision + 1;
             }
 
             foreach (Watch watch in _awaitingProgress)
@@ -291,82 +291,82 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     /// changelog record continues the history that the watch has seen.
     /// </summary>
     /// <param name="first">The first record of a revision.</param>
-    private void Prove(StoredChange first) => _unproven.RemoveWhere(watch => watch.IsContinuedBy(first));
+    private void VerifyWatches(StoredChange first) => _awaitingHistoryCheck.RemoveWhere(watch => watch.IsContinuedBy(first));
 
     /// <summary>
     /// Handles a history break at the given revision: every watch that still needs an earlier revision ends with a compaction error.
     /// </summary>
     private void EndBefore(long revision)
     {
-        foreach (Watch watch in All().Where(watch => watch.Awaited < revision).ToArray())
+        foreach (Watch watch in AllWatches().Where(watch => watch.NextRevision < revision).ToArray())
         {
-            watch.Fail(new WatchEnd.Compacted(revision));
+            watch.Fail(new WatchEndReason.Compacted(revision));
             Remove(watch);
         }
     }
 
-    private void HandOut()
+    private void DispatchRevision()
     {
         // A watch can carry a hash of the history that it has seen so far. If this reader has not matched that hash against the changelog
         // yet, detach the watch instead of delivering this revision. The watch then reads the changelog on its own, and fails if the hashes
         // differ.
-        if (_unproven.Count > 0)
-            _detached.AddRange(_unproven.Where(watch => watch.Awaited <= _reading.Revision));
+        if (_awaitingHistoryCheck.Count > 0)
+            _toDetach.AddRange(_awaitingHistoryCheck.Where(watch => watch.NextRevision <= _decoder.Revision));
         Detach();
-        foreach (WatchEvent change in _events)
+        foreach (WatchEvent change in _revisionEvents)
         {
-            _groups.FindContaining(change.Key.Span, _matches);
-            foreach (WatchGroup watches in _matches)
+            _groupsByKeyRange.FindContaining(change.Key.Span, _matchingGroups);
+            foreach (WatchGroup watches in _matchingGroups)
             {
                 if (watches.Collect(change))
-                    _touched.Add(watches);
+                    _groupsWithEvents.Add(watches);
             }
 
-            _matches.Clear();
+            _matchingGroups.Clear();
         }
 
-        foreach (WatchGroup watches in _touched)
-            watches.HandOut(_detached);
-        _touched.Clear();
+        foreach (WatchGroup watches in _groupsWithEvents)
+            watches.Dispatch(_toDetach);
+        _groupsWithEvents.Clear();
         Detach();
     }
 
-    /// <summary>Removes the watches in <see cref="_detached"/> from the shared reader. Each then reads the changelog on its own.</summary>
+    /// <summary>Removes the watches in <see cref="_toDetach"/> from the shared reader. Each then reads the changelog on its own.</summary>
     private void Detach()
     {
-        foreach (Watch watch in _detached)
+        foreach (Watch watch in _toDetach)
         {
-            watch.FallBehind(_reading);
+            watch.MarkUnsynced(_decoder);
             Remove(watch);
         }
 
-        _detached.Clear();
+        _toDetach.Clear();
     }
 
-    private void EndAll(WatchEnd end)
+    private void EndAll(WatchEndReason end)
     {
-        foreach (Watch watch in All())
+        foreach (Watch watch in AllWatches())
             watch.Fail(end);
-        _groups.Clear();
-        _unproven.Clear();
+        _groupsByKeyRange.Clear();
+        _awaitingHistoryCheck.Clear();
     }
 
-    private IEnumerable<Watch> All() => _groups.Values.SelectMany(static watches => watches.Watches);
+    private IEnumerable<Watch> AllWatches() => _groupsByKeyRange.Values.SelectMany(static watches => watches.Watches);
 
     private void Add(Watch watch)
     {
-        if (_groups.Find(watch.Keys) is not { } watches)
-            _groups.Add(watch.Keys, watches = new WatchGroup());
+        if (_groupsByKeyRange.Find(watch.Keys) is not { } watches)
+            _groupsByKeyRange.Add(watch.Keys, watches = new WatchGroup());
         watches.Add(watch);
     }
 
     private void Remove(Watch watch)
     {
-        _unproven.Remove(watch);
+        _awaitingHistoryCheck.Remove(watch);
         _awaitingProgress.Remove(watch);
-        WatchGroup? watches = _groups.Find(watch.Keys);
+        WatchGroup? watches = _groupsByKeyRange.Find(watch.Keys);
         watches?.Remove(watch);
         if (watches?.Watches.Count == 0)
-            _groups.Remove(watch.Keys);
+            _groupsByKeyRange.Remove(watch.Keys);
     }
 }

@@ -13,163 +13,163 @@ namespace Regatta.Server.Kv.Watches;
 /// <remarks><see cref="Next"/> must not be called concurrently. All other members are thread-safe.</remarks>
 internal sealed class Watch
 {
-    private const int MostBatches = 1024;
-    private const int PageBytes = 64 << 10;
+    private const int MaxQueuedBatches = 1024;
+    private const int ChangelogPageBytes = 64 << 10;
 
     // Small queued batches are merged into one message of up to this size. The merged batch must be serialized again, but that is cheaper
     // than sending several messages.
-    private const int JoinedBytes = 2 << 10;
+    private const int MaxMergedBytes = 2 << 10;
 
     // The size limit for a message whose events include previous values. These values can add a lot of data, so one changelog page might
     // need several messages.
-    private const int PieceBytes = 256 << 10;
+    private const int MaxBytesWithPrevious = 256 << 10;
 
     // Events are split into messages of this size, because one revision can exceed what a client accepts in a message.
-    private const int MessageBytes = 1 << 20;
+    private const int MaxMessageBytes = 1 << 20;
 
     // After reading this many pages without a matching event, a watch yields to the other watches on its stream.
-    private const int PagesInOneGo = 8;
+    private const int MaxPagesPerCall = 8;
 
-    private readonly TableWatches _table;
-    private readonly Action<Watch> _isReady;
+    private readonly TableWatches _tableWatches;
+    private readonly Action<Watch> _onReady;
     private readonly Lock _gate = new();
-    private readonly Queue<EventBatch> _queue = new();
-    private readonly PreviousValues? _previous;
-    private readonly long _start;
-    private long _skip;
+    private readonly Queue<EventBatch> _undeliveredBatches = new();
+    private readonly PreviousValueReader? _previousValues;
+    private readonly long _startRevision;
+    private long _eventsToSkip;
     private bool _isScheduled;
-    private bool _isLive;
+    private bool _isSynced;
     private bool _isProgressDue;
-    private long _leastProgress;
-    private WatchEnd? _end;
-    private IChangeReader? _changes;
-    private RevisionEvents _reading = new(null);
+    private long _minProgressRevision;
+    private WatchEndReason? _endReason;
+    private IChangeReader? _changelogReader;
+    private RevisionEventDecoder _decoder = new(null);
 
     /// <summary>Events left over for a later call of <c>Next</c>. Their previous values have not been looked up yet.</summary>
-    private WatchItem.Events? _rest;
-
-    /// <summary>The size of the events that <c>_rest</c> was split from. They can share one buffer, so all stay in memory.</summary>
-    private long _splitBytes;
-
-    /// <summary>The next revision that this watch needs.</summary>
-    private long _next;
+    private WatchItem.Events? _leftoverEvents;
 
     /// <summary>
-    /// The hash of the table's history before revision <c>_next</c>, or null if unknown. It is checked whenever the changelog is reopened,
-    /// because a snapshot might have replaced the table's state.
+    /// The size of the events that <c>_leftoverEvents</c> was split from. They can share one buffer, so all stay in memory.
     /// </summary>
-    private ChainHash? _before;
+    private long _leftoverBufferBytes;
 
-    private bool _isProven;
+    private long _nextRevision;
+
+    /// <summary>
+    /// The hash of the table's history before revision <c>_nextRevision</c>, or null if unknown. It is checked whenever the changelog is
+    /// reopened, because a snapshot might have replaced the table's state.
+    /// </summary>
+    private ChainHash? _previousChain;
+
+    private bool _isHistoryVerified;
 
     /// <summary>
     /// If the latest batch of events began in the middle of a revision, holds that revision and the number of its events returned before
     /// the batch. The watch restarts from here if the batch is not sent.
     /// </summary>
-    private (long Revision, long Events) _beforeLast;
+    private (long Revision, long EventCount) _lastBatchStart;
 
     /// <summary>
     /// If the latest batch of events ended in the middle of a revision, holds that revision and the number of its events returned so far.
     /// </summary>
-    private (long Revision, long Events) _withLast;
+    private (long Revision, long EventCount) _lastBatchEnd;
 
     /// <summary>Whether the last item returned ended in the middle of a revision.</summary>
-    private bool _isRevisionOpen;
+    private bool _isMidRevision;
 
-    /// <param name="isReady">
+    /// <param name="onReady">
     /// Called when <see cref="Next"/> might have an item, at most once between two calls of Next. Must not block.
     /// </param>
-    internal Watch(TableWatches table, WatchedKeys keys, WatchStart start, Action<Watch> isReady)
+    internal Watch(TableWatches table, WatchedKeys keys, WatchStart start, Action<Watch> onReady)
     {
-        _table = table;
+        _tableWatches = table;
         Keys = keys.Range;
-        _previous = keys.WithPrevious ? table.OpenPrevious() : null;
-        _start = start.Revision;
-        _next = start.Revision;
+        _previousValues = keys.WithPrevious ? table.OpenPreviousValues() : null;
+        _startRevision = start.Revision;
+        _nextRevision = start.Revision;
         // Ignore the client's history hash if the watch starts at revision 1, because there is no earlier history to verify.
-        _before = start.Revision > 1 ? start.Chain : null;
-        _isProven = _before is null;
-        _skip = start.Skip;
-        _withLast = (start.Revision, start.Skip);
-        _isReady = isReady;
+        _previousChain = start.Revision > 1 ? start.Chain : null;
+        _isHistoryVerified = _previousChain is null;
+        _eventsToSkip = start.EventsToSkip;
+        _lastBatchEnd = (start.Revision, start.EventsToSkip);
+        _onReady = onReady;
     }
 
     public KeyRange Keys { get; }
 
     /// <summary>Whether the watch gets its next item from its in-memory queue, rather than from the changelog on disk.</summary>
-    public bool IsFed
+    public bool ReadsFromQueue
     {
         get
         {
             lock (_gate)
-                return _queue.Count > 0 || _isLive;
+                return _undeliveredBatches.Count > 0 || _isSynced;
         }
     }
 
     /// <summary>The bytes of a large revision that stay in memory between calls of <see cref="Next"/>, or 0. Not thread-safe.</summary>
     public long RetainedBytes =>
-        Math.Max(_rest is null ? 0 : _splitBytes, _reading.RetainedBytes) + (_previous?.CachedBytes ?? 0)
-            is > 2 * PieceBytes and var bytes ? bytes : 0;
+        Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes) + (_previousValues?.CachedBytes ?? 0)
+            is > 2 * MaxBytesWithPrevious and var bytes ? bytes : 0;
 
     /// <summary>Whether the watch was closed. Used by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsClosed { get; set; }
 
     /// <summary>The next revision to deliver to this watch. <see cref="TableWatches"/> reads this while holding its own lock.</summary>
-    internal long Awaited => Volatile.Read(ref _next);
+    internal long NextRevision => Volatile.Read(ref _nextRevision);
 
-    /// <summary>Whether a progress notification was requested and is still outstanding.</summary>
     internal bool IsProgressDue => Volatile.Read(ref _isProgressDue);
 
-    /// <summary>Starts the watch, or resumes it after <see cref="Next"/> has paused at its <c>until</c> revision.</summary>
+    /// <summary>Starts the watch, or resumes it after <see cref="Next"/> has paused at its <c>maxRevision</c> revision.</summary>
     public void Start() => Schedule();
 
-    /// <summary>Ends the watch.</summary>
     public void Close()
     {
-        _table.Leave(this);
+        _tableWatches.LeaveSharedReader(this);
         lock (_gate)
-            _queue.Clear();
+            _undeliveredBatches.Clear();
     }
 
     /// <summary>Requests a <see cref="WatchItem.Progress"/> notification. <c>Next</c> returns it after all pending events.</summary>
-    /// <param name="least">The minimum revision to report. The table must already have reached it.</param>
-    public void AskForProgress(long least = 0)
+    /// <param name="minRevision">The minimum revision to report. The table must already have reached it.</param>
+    public void RequestProgress(long minRevision = 0)
     {
         lock (_gate)
-            (_isProgressDue, _leastProgress) = (true, Math.Max(least, _leastProgress));
+            (_isProgressDue, _minProgressRevision) = (true, Math.Max(minRevision, _minProgressRevision));
         Schedule();
     }
 
     /// <summary>
     /// Returns the next item to send, or null if none is ready. It can block on a disk read, but never waits for new events.
     /// </summary>
-    /// <param name="until">
+    /// <param name="maxRevision">
     /// The last revision to deliver. If only later events remain, the watch returns a progress notification for this revision, and pauses
     /// until <see cref="Start"/> is called.
     /// </param>
-    public WatchItem? Next(long until = long.MaxValue)
+    public WatchItem? Next(long maxRevision = long.MaxValue)
     {
         lock (_gate)
             _isScheduled = false;
-        WatchItem? item = _rest ?? NextEvents();
-        if (item is not WatchItem.Events all)
+        WatchItem? item = _leftoverEvents ?? NextEvents();
+        if (item is not WatchItem.Events batch)
             return item;
-        if (_rest is null)
-            _splitBytes = all.Bytes;
-        if (_table.Retracted is var retracted && all.Items[0].Revision < retracted)
-            return Ended(new WatchEnd.Compacted(retracted));
-        if (all.Items[0].Revision > until)
+        if (_leftoverEvents is null)
+            _leftoverBufferBytes = batch.Bytes;
+        if (_tableWatches.RetractedRevision is var retracted && batch.Items[0].Revision < retracted)
+            return EndWith(new WatchEndReason.Compacted(retracted));
+        if (batch.Items[0].Revision > maxRevision)
         {
-            _rest = all;
+            _leftoverEvents = batch;
             lock (_gate)
                 _isProgressDue = false;
-            return new WatchItem.Progress(until, Chain: null);
+            return new WatchItem.Progress(maxRevision, Chain: null);
         }
 
-        if (_rest is not null || _previous is not null || all.Items[^1].Revision > until || _splitBytes > MessageBytes)
-            item = Piece(all, until);
+        if (_leftoverEvents is not null || _previousValues is not null || batch.Items[^1].Revision > maxRevision
+            || _leftoverBufferBytes > MaxMessageBytes)
+            item = NextFragment(batch, maxRevision);
         if (item is WatchItem.Events events)
-            Count(events);
+            RecordBatch(events);
         return item;
     }
 
@@ -178,96 +178,100 @@ internal sealed class Watch
     /// memory, and read them again later.
     /// </summary>
     /// <param name="unsent">The events that the latest call of <see cref="Next"/> returned.</param>
-    public Watch Again(WatchItem.Events unsent)
+    public Watch RestartFrom(WatchItem.Events unsent)
     {
         Close();
-        WatchedRevision first = unsent.Items[0].In;
-        long sent = _beforeLast.Revision == first.Number ? _beforeLast.Events : 0;
-        Watch again = new(_table, new WatchedKeys(Keys, _previous is not null), new WatchStart(first.Number, sent, first.Before), _isReady);
+        WatchedRevision first = unsent.Items[0].RevisionInfo;
+        long sentCount = _lastBatchStart.Revision == first.Number ? _lastBatchStart.EventCount : 0;
+        Watch restarted = new(_tableWatches, new WatchedKeys(Keys, _previousValues is not null), new WatchStart(
+            first.Number, sentCount, first.PreviousChain), _onReady);
         lock (_gate)
-            (again._isProgressDue, again._leastProgress) = (_isProgressDue, _leastProgress);
-        return again;
+            (restarted._isProgressDue, restarted._minProgressRevision) = (_isProgressDue, _minProgressRevision);
+        return restarted;
     }
 
-    private void Count(WatchItem.Events events)
+    private void RecordBatch(WatchItem.Events events)
     {
-        (_beforeLast, _isRevisionOpen) = (_withLast, !events.IsComplete);
-        int ofLast = events.IsComplete ? 0 : events.Items.Count(change => change.Revision == events.Revision);
-        _withLast =
-            events.IsComplete ? default : (events.Revision, ofLast + (_beforeLast.Revision == events.Revision ? _beforeLast.Events : 0));
+        (_lastBatchStart, _isMidRevision) = (_lastBatchEnd, !events.IsComplete);
+        int partialCount = events.IsComplete ? 0 : events.Items.Count(change => change.Revision == events.Revision);
+        _lastBatchEnd =
+            events.IsComplete
+                ? default
+                : (events.Revision, partialCount + (_lastBatchStart.Revision == events.Revision ? _lastBatchStart.EventCount : 0));
     }
 
     private WatchItem? NextEvents()
     {
-        bool isLive;
+        bool isSynced;
         lock (_gate)
         {
-            while (_queue.Count > 0)
+            while (_undeliveredBatches.Count > 0)
             {
                 if (Dequeue() is { } events)
                     return events;
             }
 
-            if (_end is { } end)
+            if (_endReason is { } end)
                 return new WatchItem.Ended(end);
-            isLive = _isLive;
+            isSynced = _isSynced;
         }
 
-        if (!isLive)
-            return Read();
-        return _table.Progress(this);
+        if (!isSynced)
+            return ReadChangelog();
+        return _tableWatches.TakeProgress(this);
     }
 
     /// <summary>
     /// Returns as many events as fit into one message, with previous values if requested. Keeps the rest for the next call.
     /// </summary>
-    private WatchItem Piece(WatchItem.Events events, long until)
+    private WatchItem NextFragment(WatchItem.Events events, long maxRevision)
     {
         try
         {
-            ImmutableArray<WatchEvent> due =
-                events.Revision <= until ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= until)];
-            ImmutableArray<WatchEvent> piece = _previous is null ? First(due) : WithPrevious(due, _previous);
+            ImmutableArray<WatchEvent> eligible =
+                events.Revision <= maxRevision ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= maxRevision)];
+            ImmutableArray<WatchEvent> fragment = _previousValues is null ? TakeFitting(eligible) : WithPrevious(eligible, _previousValues);
             // The previous values were read later than the events. Check that a snapshot with a different history has not replaced the
             // table in between.
-            switch (_previous is null ? true : _table.Has(piece[^1].In))
+            switch (_previousValues is null ? true : _tableWatches.IsInHistory(fragment[^1].RevisionInfo))
             {
                 case false:
-                    return Ended(new WatchEnd.Replaced());
+                    return EndWith(new WatchEndReason.Replaced());
                 case null:
-                    piece = [.. piece.Select(static change => change with { Previous = PreviousValues.NotKept(change) })];
+                    fragment =
+                        [.. fragment.Select(static change => change with { Previous = PreviousValueReader.CompactedPlaceholder(change) })];
                     break;
             }
 
             // More items might be waiting after this message, so schedule another call to Next.
             Schedule();
-            if (piece.Length == events.Items.Length)
+            if (fragment.Length == events.Items.Length)
             {
-                _rest = null;
-                _previous?.Forget();
-                return events.With(piece);
+                _leftoverEvents = null;
+                _previousValues?.ClearCache();
+                return events.With(fragment);
             }
 
-            _rest = events.With(events.Items[piece.Length..]);
-            WatchedRevision last = piece[^1].In;
-            bool isComplete = _rest.Items[0].Revision > last.Number;
-            return new WatchItem.Events(piece, last.Number, isComplete, isComplete ? last.Chain : last.Before);
+            _leftoverEvents = events.With(events.Items[fragment.Length..]);
+            WatchedRevision last = fragment[^1].RevisionInfo;
+            bool isComplete = _leftoverEvents.Items[0].Revision > last.Number;
+            return new WatchItem.Events(fragment, last.Number, isComplete, isComplete ? last.Chain : last.PreviousChain);
         }
         catch (TableClosedException)
         {
-            return Ended(new WatchEnd.Replaced());
+            return EndWith(new WatchEndReason.Replaced());
         }
         catch (Exception e) when (e is StorageException or InvalidDataException)
         {
-            return Ended(new WatchEnd.Failed(e));
+            return EndWith(new WatchEndReason.Failed(e));
         }
     }
 
-    private static ImmutableArray<WatchEvent> First(ImmutableArray<WatchEvent> events)
+    private static ImmutableArray<WatchEvent> TakeFitting(ImmutableArray<WatchEvent> events)
     {
-        long sent = events[0].Bytes;
+        long bytes = events[0].MemoryBytes;
         int count = 1;
-        while (count < events.Length && (sent += events[count].Bytes) <= MessageBytes)
+        while (count < events.Length && (bytes += events[count].MemoryBytes) <= MaxMessageBytes)
             count++;
         return events[..count];
     }
@@ -276,21 +280,21 @@ internal sealed class Watch
     /// Adds previous values to as many events as fit into one message. Also limits the bytes read from the changelog, so that other watches
     /// of the stream get their turn.
     /// </summary>
-    private static ImmutableArray<WatchEvent> WithPrevious(ImmutableArray<WatchEvent> events, PreviousValues previous)
+    private static ImmutableArray<WatchEvent> WithPrevious(ImmutableArray<WatchEvent> events, PreviousValueReader previous)
     {
-        ImmutableArray<WatchEvent>.Builder piece = ImmutableArray.CreateBuilder<WatchEvent>(events.Length);
-        long sent = 0;
-        long before = previous.BytesRead;
+        ImmutableArray<WatchEvent>.Builder fragment = ImmutableArray.CreateBuilder<WatchEvent>(events.Length);
+        long bytes = 0;
+        long bytesReadBefore = previous.BytesRead;
         foreach (WatchEvent change in events)
         {
-            WatchEvent full = change with { Previous = previous.Of(change) };
-            sent += full.Bytes + (full.Previous?.Value.Length ?? 0);
-            if (piece.Count > 0 && Math.Max(sent, previous.BytesRead - before) > PieceBytes)
+            WatchEvent full = change with { Previous = previous.Find(change) };
+            bytes += full.MemoryBytes + (full.Previous?.Value.Length ?? 0);
+            if (fragment.Count > 0 && Math.Max(bytes, previous.BytesRead - bytesReadBefore) > MaxBytesWithPrevious)
                 break;
-            piece.Add(full);
+            fragment.Add(full);
         }
 
-        return piece.DrainToImmutable();
+        return fragment.DrainToImmutable();
     }
 
     /// <summary>
@@ -299,16 +303,16 @@ internal sealed class Watch
     /// </summary>
     private WatchItem.Events? Dequeue()
     {
-        long limit = _queue.Peek().Offset + JoinedBytes;
-        WatchItem.Events events = _queue.Dequeue().Take();
-        while (_queue.TryPeek(out EventBatch? next) && next.Offset < limit && next.Offset + next.Take().Bytes <= limit)
-            events = WatchItem.Events.OfRevisions(events.Items.AddRange(_queue.Dequeue().Take().Items));
-        if (events.Revision < _next)
+        long limit = _undeliveredBatches.Peek().ByteOffset + MaxMergedBytes;
+        WatchItem.Events events = _undeliveredBatches.Dequeue().Seal();
+        while (_undeliveredBatches.TryPeek(out EventBatch? next) && next.ByteOffset < limit && next.ByteOffset + next.Seal().Bytes <= limit)
+            events = WatchItem.Events.FromRevisions(events.Items.AddRange(_undeliveredBatches.Dequeue().Seal().Items));
+        if (events.Revision < _nextRevision)
             return null;
-        if (events.Items[0].Revision < _next || (_skip > 0 && _next == _start))
-            events = events.With([.. events.Items.Where(change => change.Revision >= _next && Wants(change))]);
-        (_next, _before) = (events.Revision + 1, events.Chain);
-        if (_queue.Count > 0 || !_isLive || _isProgressDue)
+        if (events.Items[0].Revision < _nextRevision || (_eventsToSkip > 0 && _nextRevision == _startRevision))
+            events = events.With([.. events.Items.Where(change => change.Revision >= _nextRevision && ShouldDeliver(change))]);
+        (_nextRevision, _previousChain) = (events.Revision + 1, events.Chain);
+        if (_undeliveredBatches.Count > 0 || !_isSynced || _isProgressDue)
             ScheduleLocked();
         return events.Items.IsEmpty ? null : events;
     }
@@ -317,42 +321,45 @@ internal sealed class Watch
     /// Reads the next page of events from the changelog. Once the watch has caught up, it switches to the reader that the table's watches
     /// share.
     /// </summary>
-    private WatchItem? Read()
+    private WatchItem? ReadChangelog()
     {
         try
         {
-            for (int pages = 0; pages < PagesInOneGo; pages++)
+            for (int pages = 0; pages < MaxPagesPerCall; pages++)
             {
                 ChangelogRead page = ReadPage();
                 // Check for a history break after the read, because the read itself might have crossed one.
-                if (_table.Break is var jump && _next < jump && page is not ChangelogRead.Compacted)
-                    return Ended(new WatchEnd.Compacted(jump));
+                if (_tableWatches.HistoryBreakRevision is var breakRevision && _nextRevision < breakRevision
+                    && page is not ChangelogRead.Compacted)
+                    return EndWith(new WatchEndReason.Compacted(breakRevision));
                 switch (page)
                 {
-                    case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
-                        return Ended(Strayed());
-                    case ChangelogRead.Records { Items: var records } when Events(records) is { } events:
+                    case ChangelogRead.Records { Items: [var first, ..] } when !_decoder.ContinuesHistory(first):
+                        return EndWith(HistoryMismatch());
+                    case ChangelogRead.Records { Items: var records } when DecodeEvents(records) is { } events:
                         // Try to switch from reading the changelog to having TableWatches push the events. Do not wait for the end of the
                         // changelog, because under steady writes the watch might never reach it.
-                        if (_reading.IsComplete && _table.TryRejoin(this, new WatchPosition(_next, _before, _isProven)))
-                            _changes = null;
+                        if (_decoder.IsRevisionComplete
+                            && _tableWatches.TryRejoin(this, new WatchPosition(_nextRevision, _previousChain, _isHistoryVerified)))
+                            _changelogReader = null;
                         Schedule();
                         return events;
                     // The previous message told the client that more events of its revision could follow, but none of the rest matched the
                     // watched keys. Send a progress notification to mark the revision as complete.
-                    case ChangelogRead.Records when _isRevisionOpen && _next > _withLast.Revision:
-                        _isRevisionOpen = false;
+                    case ChangelogRead.Records when _isMidRevision && _nextRevision > _lastBatchEnd.Revision:
+                        _isMidRevision = false;
                         Schedule();
-                        return new WatchItem.Progress(_next - 1, _before);
+                        return new WatchItem.Progress(_nextRevision - 1, _previousChain);
                     case ChangelogRead.Compacted compacted:
-                        return Ended(new WatchEnd.Compacted(compacted.Oldest));
+                        return EndWith(new WatchEndReason.Compacted(compacted.OldestRevision));
                     case ChangelogRead.CaughtUp:
-                        Joining joining = _table.Join(this, new WatchPosition(_next, _before, _isProven));
-                        if (joining == Joining.OtherHistory)
-                            return Ended(Strayed());
-                        if (joining == Joining.NotYet)
+                        WatchJoinResult result =
+                            _tableWatches.JoinSharedReader(this, new WatchPosition(_nextRevision, _previousChain, _isHistoryVerified));
+                        if (result == WatchJoinResult.OtherHistory)
+                            return EndWith(HistoryMismatch());
+                        if (result == WatchJoinResult.Behind)
                             break;
-                        _changes = null;
+                        _changelogReader = null;
                         return null;
                 }
             }
@@ -362,60 +369,61 @@ internal sealed class Watch
         }
         catch (TableClosedException)
         {
-            return Ended(new WatchEnd.Replaced());
+            return EndWith(new WatchEndReason.Replaced());
         }
         catch (Exception e) when (e is StorageException or InvalidDataException)
         {
-            return Ended(new WatchEnd.Failed(e));
+            return EndWith(new WatchEndReason.Failed(e));
         }
     }
 
     private ChangelogRead ReadPage()
     {
-        if (_changes is null)
+        if (_changelogReader is null)
         {
-            _changes = _table.Open(_next);
-            _reading = new RevisionEvents(_before);
+            _changelogReader = _tableWatches.OpenChanges(_nextRevision);
+            _decoder = new RevisionEventDecoder(_previousChain);
         }
 
-        return _changes.Read(PageBytes);
+        return _changelogReader.Read(ChangelogPageBytes);
     }
 
     /// <summary>
     /// Returns the reason for ending a watch whose history hash does not match the changelog. If the hash matched earlier, the table's
     /// state has since been replaced. Otherwise the client resumed with a hash from a different history.
     /// </summary>
-    private WatchEnd Strayed() => _isProven ? new WatchEnd.Replaced() : new WatchEnd.OtherHistory();
+    private WatchEndReason HistoryMismatch() => _isHistoryVerified ? new WatchEndReason.Replaced() : new WatchEndReason.OtherHistory();
 
-    private WatchItem.Events? Events(ImmutableArray<StoredChange> records)
+    private WatchItem.Events? DecodeEvents(ImmutableArray<StoredChange> records)
     {
-        List<WatchEvent> all = [];
+        List<WatchEvent> decoded = [];
         foreach (StoredChange record in records)
-            _reading.Take(record, all);
-        _isProven = true;
-        if (_reading.IsComplete)
-            (_next, _before) = (_reading.Revision + 1, _reading.Chain);
-        ImmutableArray<WatchEvent> ours = [.. all.Where(Wants)];
+            _decoder.Decode(record, decoded);
+        _isHistoryVerified = true;
+        if (_decoder.IsRevisionComplete)
+            (_nextRevision, _previousChain) = (_decoder.Revision + 1, _decoder.Chain);
+        ImmutableArray<WatchEvent> matching = [.. decoded.Where(ShouldDeliver)];
         // Copy a small part of a large record, or the events would keep all of it in memory.
-        if (records[0].Record.Length is > PageBytes and var length && ours.Sum(static change => (long)change.Bytes) < length / 2)
-            ours = [.. ours.Select(static change => change with { Key = change.Key.ToArray(), Value = change.Value.ToArray() })];
-        return ours.IsEmpty ? null : new WatchItem.Events(ours, _reading.Revision, _reading.IsComplete, _reading.Chain);
+        if (records[0].Record.Length is > ChangelogPageBytes and var length
+            && matching.Sum(static change => (long)change.MemoryBytes) < length / 2)
+            matching = [.. matching.Select(static change => change with { Key = change.Key.ToArray(), Value = change.Value.ToArray() })];
+        return matching.IsEmpty ? null : new WatchItem.Events(matching, _decoder.Revision, _decoder.IsRevisionComplete, _decoder.Chain);
     }
 
-    private bool Wants(WatchEvent change)
+    private bool ShouldDeliver(WatchEvent change)
     {
         if (!Keys.Contains(change.Key.Span))
             return false;
-        if (change.Revision != _start || _skip == 0)
+        if (change.Revision != _startRevision || _eventsToSkip == 0)
             return true;
-        _skip--;
+        _eventsToSkip--;
         return false;
     }
 
-    private WatchItem.Ended Ended(WatchEnd end)
+    private WatchItem.Ended EndWith(WatchEndReason end)
     {
         lock (_gate)
-            _end = end;
+            _endReason = end;
         return new WatchItem.Ended(end);
     }
 
@@ -430,18 +438,18 @@ internal sealed class Watch
         if (_isScheduled)
             return;
         _isScheduled = true;
-        _isReady(this);
+        _onReady(this);
     }
 
     /// <summary>
     /// Switches this watch from reading the changelog itself to receiving events through its queue. Called by <see cref="TableWatches"/>
     /// while holding its lock.
     /// </summary>
-    internal void GoLive()
+    internal void MarkSynced()
     {
         lock (_gate)
         {
-            _isLive = true;
+            _isSynced = true;
             if (_isProgressDue)
                 ScheduleLocked();
         }
@@ -455,25 +463,26 @@ internal sealed class Watch
     {
         lock (_gate)
         {
-            bool continues = _next <= record.Revision && new RevisionEvents(_before).Continues(record);
-            _isProven |= continues;
+            bool continues = _nextRevision <= record.Revision && new RevisionEventDecoder(_previousChain).ContinuesHistory(record);
+            _isHistoryVerified |= continues;
             return continues;
         }
     }
 
     /// <summary>Queues a batch of events for this watch. Called by <see cref="TableWatches"/> while holding its lock.</summary>
-    /// <param name="oldest">
+    /// <param name="minOffset">
     /// A byte offset in the stream of events, which limits how far the watch can lag. The queue counts as full if its first batch starts
     /// before this offset.
     /// </param>
-    /// <returns>False if the queue is full. The caller must then call <see cref="FallBehind"/>.</returns>
-    internal bool Offer(EventBatch batch, long oldest)
+    /// <returns>False if the queue is full. The caller must then call <see cref="MarkUnsynced"/>.</returns>
+    internal bool TryEnqueue(EventBatch batch, long minOffset)
     {
         lock (_gate)
         {
-            if (_queue.Count == MostBatches || (_queue.Count > 0 ? _queue.Peek() : batch).Offset < oldest)
+            if (_undeliveredBatches.Count == MaxQueuedBatches
+                || (_undeliveredBatches.Count > 0 ? _undeliveredBatches.Peek() : batch).ByteOffset < minOffset)
                 return false;
-            _queue.Enqueue(batch);
+            _undeliveredBatches.Enqueue(batch);
             ScheduleLocked();
             return true;
         }
@@ -484,16 +493,18 @@ internal sealed class Watch
     /// first queued event, or at the shared reader's revision if the queue was empty. Called by <see cref="TableWatches"/> while holding
     /// its lock.
     /// </summary>
-    internal void FallBehind(RevisionEvents reading)
+    internal void MarkUnsynced(RevisionEventDecoder decoder)
     {
         lock (_gate)
         {
-            (long revision, ChainHash? before) =
-                _queue.TryPeek(out EventBatch? unsent) ? (unsent.First.Number, unsent.First.Before) : (reading.Revision, reading.Before);
-            if (revision > _next || (revision == _next && _before is null))
-                (_next, _before) = (revision, before);
-            _isLive = false;
-            _queue.Clear();
+            (long revision, ChainHash? previousChain) =
+                _undeliveredBatches.TryPeek(out EventBatch? unsent)
+                    ? (unsent.FirstRevision.Number, unsent.FirstRevision.PreviousChain)
+                    : (decoder.Revision, decoder.PreviousChain);
+            if (revision > _nextRevision || (revision == _nextRevision && _previousChain is null))
+                (_nextRevision, _previousChain) = (revision, previousChain);
+            _isSynced = false;
+            _undeliveredBatches.Clear();
             ScheduleLocked();
         }
     }
@@ -502,12 +513,12 @@ internal sealed class Watch
     /// Ends this watch with the given reason. Called by <see cref="TableWatches"/>, under its lock, when it can no longer deliver events to
     /// this watch.
     /// </summary>
-    internal void Fail(WatchEnd end)
+    internal void Fail(WatchEndReason end)
     {
         lock (_gate)
         {
-            _isLive = false;
-            _end ??= end;
+            _isSynced = false;
+            _endReason ??= end;
             ScheduleLocked();
         }
     }
@@ -517,15 +528,18 @@ internal sealed class Watch
     /// <see cref="TableWatches"/> while holding its lock.
     /// </summary>
     /// <param name="next">The next revision that <c>TableWatches</c> will deliver to its watches.</param>
-    /// <param name="before">The hash of the table's history at revision <c>next - 1</c>, or null if unknown.</param>
-    internal WatchItem.Progress? TakeProgress(long next, ChainHash? before)
+    /// <param name="previousChain">The hash of the table's history at revision <c>next - 1</c>, or null if unknown.</param>
+    internal WatchItem.Progress? TakeProgress(long next, ChainHash? previousChain)
     {
         lock (_gate)
         {
-            if (!_isProgressDue || !_isLive || IsClosed || _queue.Count > 0 || Math.Max(next, _next) <= _leastProgress)
+            if (!_isProgressDue || !_isSynced || IsClosed || _undeliveredBatches.Count > 0
+                || Math.Max(next, _nextRevision) <= _minProgressRevision)
                 return null;
             _isProgressDue = false;
-            return next >= _next ? new WatchItem.Progress(next - 1, before) : new WatchItem.Progress(_next - 1, _before);
+            return next >= _nextRevision
+                ? new WatchItem.Progress(next - 1, previousChain)
+                : new WatchItem.Progress(_nextRevision - 1, _previousChain);
         }
     }
 }

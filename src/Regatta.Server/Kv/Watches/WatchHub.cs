@@ -22,42 +22,42 @@ namespace Regatta.Server.Kv.Watches;
 /// from its table's <c>TableWatches</c> (in <c>Regatta.Replication</c>); the hub keeps one per watched table. Thread-safe.
 /// </summary>
 internal sealed class WatchHub(
-    ServedTables tables, RingAlias alias, ReaderFeedback feedback, Authorizer access, TableCatalogue catalogue,
-    SiteLeadership leadership, Freshness freshness, ServerOptions options, TimeProvider time) : IAsyncDisposable
+    ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
+    SiteLeadership leadership, ReadFreshnessGate freshness, ServerOptions options, TimeProvider time) : IAsyncDisposable
 {
-    private const string ReadAgain = "read the table again, then watch from that read's revision + 1";
+    private const string ReadAgainHint = "read the table again, then watch from that read's revision + 1";
 
     // Not keyed by group id: if a recovery undoes a table's deletion, a new group is opened under the same id.
-    private readonly ConcurrentDictionary<ITableGroup, TableWatches> _tables = new();
+    private readonly ConcurrentDictionary<ITableGroup, TableWatches> _watchesByGroup = new();
     private readonly WatchLimit _limit = new(options.MaxWatches, options.HeapBytes);
 
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
-    public long MostRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
+    public long MaxRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
 
-    public RevisionBuffers Buffers { get; } = new(options.HeapBytes / 6);
+    public WatchBufferBudget BufferBudget { get; } = new(options.HeapBytes / 6);
 
     /// <summary>Limits concurrent changelog reads. Each loads a whole revision before memory can be reserved for it.</summary>
-    public SemaphoreSlim Reads { get; } = new((int)Math.Max(2, options.HeapBytes / (64 << 20)));
+    public SemaphoreSlim ChangelogReadSlots { get; } = new((int)Math.Max(2, options.HeapBytes / (64 << 20)));
 
     /// <summary>
     /// Serves a watch stream until it is cancelled, receiving fails, or the client has finished sending and all its watches have ended.
     /// </summary>
-    public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
+    public async Task RunAsync(Call call, IWatchConnection client, CancellationToken cancellationToken)
     {
         tables.ThrowIfClosed();
-        using WatchStream stream = new(this, call, client, access.Changed, tables.PlacementChanged, alias.Changed, time);
+        using WatchStream stream = new(this, call, client, access.PolicyChanged, tables.PlacementChanged, alias.ReadSourceChanged, time);
         await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
     }
 
     /// <summary>Returns a table's newest revision, and the revision up to which clients have compacted it.</summary>
-    public (ReplyHeader Newest, long Compacted) Position(ByteString name)
+    public (ReplyHeader Newest, long Compacted) GetPosition(ByteString name)
     {
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
-        ITableReader source = alias.Serving(table).Group.Reader;
-        long compacted = source.Compacted;
+        ITableReader source = alias.GetReadSource(table).Group.Reader;
+        long compacted = source.CompactRevision;
         // Aborting a release marks all earlier revisions as compacted, so that no watch replays the release. Do not report that compaction
         // (Retracted > 0), or the caller would also refuse watches that have missed nothing. Each watch checks its own position instead.
-        return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
+        return (alias.LatestHeader(table), source.MinWatchRevision > 0 ? 0 : compacted);
     }
 
     /// <summary>
@@ -66,53 +66,52 @@ internal sealed class WatchHub(
     /// <exception cref="ServerException">
     /// The request is invalid, not allowed or over the watch limit, or the table is unavailable.
     /// </exception>
-    public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> isReady)
+    public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> onReady)
     {
-        Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
-        Validation.ThrowOnLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
-        access.Authorize(call, Required(request));
-        if (MayBeTooNew(request))
+        RequestValidation.ThrowIfMalformed(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
+        RequestValidation.ThrowIfOverLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
+        access.Authorize(call, GetRequiredAccess(request));
+        if (MayArriveLater(request))
             throw ServerError.Unavailable(
                 "cannot start the watch: the table does not exist, or has not reached this node yet; check the table name and try again")
                 .ToException();
-        ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
-        RingChoice? choice = alias.Resolve(table);
-        ServedTable source = choice?.Ring ?? table;
-        if (source.Group.Withheld is { } reason)
+        ServedTable table = FindReplacedTable(request) ?? tables.Get(request.Table);
+        StagedReadSource? choice = alias.Resolve(table);
+        ServedTable source = choice?.RingTable ?? table;
+        if (source.Group.UnavailableReason is { } reason)
             throw ServerError.Unavailable(
                 $"table '{source.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException();
         // Skip the incarnation check for a watch that starts before a history break: it ends with a compaction error anyway.
         bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < source.Group.Reader.Break.Revision;
-        if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
-            throw OtherIncarnation(known, table.Incarnation).ToException();
+        if (request.ExpectedIncarnation is { } expected && expected != table.Incarnation && !isBeforeBreak)
+            throw IncarnationMismatchError(expected, table.Incarnation).ToException();
 
         long newest = source.Group.Reader.Revision;
-        long first = request.Start.Revision > 0 ? request.Start.Revision : (choice?.Shown(newest) ?? newest) + 1;
-        WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(source, first - 1) };
-        OpenWatch watch = new(request, table, source, start, alias, WatchesOf, isReady)
+        long startRevision = request.Start.Revision > 0 ? request.Start.Revision : (choice?.ToClientRevision(newest) ?? newest) + 1;
+        WatchStart start =
+            request.Start with { Revision = startRevision, Chain = request.Start.Chain ?? ChainHashAt(source, startRevision - 1) };
+        OpenWatch watch = new(request, table, source, start, alias, GetWatches, onReady)
         {
-            HasHashes = MayHash(call, table),
-            Connection = call.Peer,
-            IsAhead = first - 1 > newest,
+            IncludesChainHash = CanSeeChainHash(call, table),
+            ClientAddress = call.PeerAddress,
+            StartedInFuture = startRevision - 1 > newest,
         };
-        _limit.Take(watch.Connection, request.Keys.Range);
+        _limit.Acquire(watch.ClientAddress, request.Keys.Range);
         // A client that gives a start revision is assumed to have, or to be fetching, the table's content up to that revision.
         if (request.WantsValues)
-            watch.Reader = feedback.WatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
+            watch.Reader = feedback.OnWatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
         return watch;
     }
 
-    /// <summary>Returns the staleness of the table that a watch's events come from, or null if it is unknown.</summary>
-    public long? StalenessMs(OpenWatch watch) => freshness.Staleness(watch.Source) is { } known ? Freshness.Milliseconds(known) : null;
+    public long? StalenessMs(OpenWatch watch) =>
+        freshness.Staleness(watch.SourceTable) is { } staleness ? ReadFreshnessGate.CeilingMs(staleness) : null;
 
-    /// <summary>Closes a watch, so that it no longer counts toward the watch limit.</summary>
-    /// <param name="byServer">True if the server ended the watch. False if the client cancelled it or disconnected.</param>
     public void Close(Call call, OpenWatch watch, bool byServer)
     {
         watch.Close();
-        _limit.Release(watch.Connection, watch.Request.Keys.Range);
+        _limit.Release(watch.ClientAddress, watch.Request.Keys.Range);
         if (watch.Reader is { } reader)
-            feedback.WatchClosed(call, watch.Table.Name, reader, byServer);
+            feedback.OnWatchClosed(call, watch.Table.Name, reader, byServer);
     }
 
     /// <summary>
@@ -120,13 +119,14 @@ internal sealed class WatchHub(
     /// limit. The stream ends if the table cannot provide the next change, and the caller must then read the keys again.
     /// </summary>
     /// <exception cref="ServerException">The table is not served, or cannot be read.</exception>
-    public async IAsyncEnumerable<(ReplyHeader Header, WatchEvent Change)> ChangesAsync(
+    public async IAsyncEnumerable<(ReplyHeader Header, WatchEvent Change)> WatchChangesAsync(
         ByteString name, KeyRange keys, long after, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         ServedTable table = tables.Get(name);
         Channel<Watch> ready = Channel.CreateUnbounded<Watch>();
-        Watch watch = WatchesOf(table).Watch(
-            new WatchedKeys(keys, WithPrevious: false), new WatchStart(after + 1, Skip: 0, Chain: null), one => ready.Writer.TryWrite(one));
+        Watch watch = GetWatches(table).Watch(
+            new WatchedKeys(keys, WithPrevious: false), new WatchStart(after + 1, EventsToSkip: 0, Chain: null),
+            readyWatch => ready.Writer.TryWrite(readyWatch));
         try
         {
             watch.Start();
@@ -137,7 +137,7 @@ internal sealed class WatchHub(
                     yield return (table.Header(change.Revision), change);
             }
 
-            if (item is WatchItem.Ended { End: WatchEnd.Failed failed })
+            if (item is WatchItem.Ended { End: WatchEndReason.Failed failed })
                 throw new ServerException(ErrorKind.DataLoss, failed.Cause.Message);
         }
         finally
@@ -146,46 +146,46 @@ internal sealed class WatchHub(
         }
     }
 
-    /// <summary>Checks an open watch against the current access rules, and marks it as forbidden if the client has lost access.</summary>
     public void Reauthorize(Call call, OpenWatch watch)
     {
-        watch.HasHashes = MayHash(call, watch.Table);
-        watch.Forbidden = access.Refusal(call, [Required(watch.Request)]) ?? tables.Snapshot.Exclusion(watch.Request.Table.Span);
+        watch.IncludesChainHash = CanSeeChainHash(call, watch.Table);
+        watch.AccessError = access.CheckAndAudit(call, [GetRequiredAccess(watch.Request)])
+            ?? tables.Snapshot.CheckAllowed(watch.Request.Table.Span);
     }
 
-    /// <summary>Builds the final message for a watch that cannot continue. The message's error tells the client why.</summary>
-    public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
+    public WatchMessage.Ended CreateEndMessage(OpenWatch watch, WatchEndReason end) => end switch
     {
-        _ when tables.Snapshot.Exclusion(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
-        _ when LatestBreak(watch.Table) is var jump && watch.Start.Revision < jump => new(
+        _ when tables.Snapshot.CheckAllowed(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
+        _ when LatestBreakRevision(watch.Table) is var breakRevision && watch.Start.Revision < breakRevision => new(
             watch.Id,
             new ServerError(
                 ErrorKind.Compacted,
-                $"the watch cannot continue: the table was recovered, restored or recreated, and its revision jumped to {jump}; "
-                + $"{ReadAgain}"),
-            Math.Max(jump, (end as WatchEnd.Compacted)?.Oldest ?? 0)),
-        _ when (end is WatchEnd.OtherRing || (watch.Source != watch.Table && watch.IsLeaving))
+                $"the watch cannot continue: the table was recovered, restored or recreated, and its revision jumped to {breakRevision}; "
+                + $"{ReadAgainHint}"),
+            Math.Max(breakRevision, (end as WatchEndReason.Compacted)?.OldestRevision ?? 0)),
+        _ when (end is WatchEndReason.OtherRing || (watch.SourceTable != watch.Table && watch.HasSourceChanged))
             && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
                 watch.Id,
                 new ServerError(ErrorKind.Compacted,
                     "the watch cannot continue: this site has moved to another ring, "
-                    + $"or the watch's revision does not belong to this ring's copy of the table; {ReadAgain}"),
-                Math.Max(1, alias.Newest(table).Revision)),
-        WatchEnd.Compacted { Oldest: var oldest } =>
+                    + $"or the watch's revision does not belong to this ring's copy of the table; {ReadAgainHint}"),
+                Math.Max(1, alias.LatestHeader(table).Revision)),
+        WatchEndReason.Compacted { OldestRevision: var oldest } =>
             new(watch.Id,
                 new ServerError(
-                    ErrorKind.Compacted, $"the watch cannot continue: the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
-                watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
-        WatchEnd.OtherHistory =>
+                    ErrorKind.Compacted,
+                    $"the watch cannot continue: the changes up to revision {oldest - 1} were compacted; {ReadAgainHint}"),
+                watch.SourceTable.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.LatestHeader.Revision),
+        WatchEndReason.OtherHistory =>
             new(watch.Id, ServerError.Precondition(
                 "the watch cannot continue: the events that you received earlier do not match this table's history; "
-                + ReadAgain)),
-        WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
+                + ReadAgainHint)),
+        WatchEndReason.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
         _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
             new(watch.Id, ServerError.Unavailable(
                 "the watch was interrupted because this node reloaded the table from a snapshot; "
                 + "watch again from the revision after the last one that you received in full")),
-        _ when watch is { IsAhead: true, LastSent: 0 } =>
+        _ when watch is { StartedInFuture: true, LastSentRevision: 0 } =>
             new(watch.Id, ServerError.Unavailable(
                 "the table was removed or replaced on this node while the watch was waiting for its start revision; "
                 + "if the table still exists, start the watch again")),
@@ -194,45 +194,46 @@ internal sealed class WatchHub(
 
     public async ValueTask DisposeAsync()
     {
-        foreach (TableWatches watches in _tables.Values)
+        foreach (TableWatches watches in _watchesByGroup.Values)
             await watches.DisposeAsync();
     }
 
-    private static RequiredAccess Required(WatchCommand.Create watch) =>
+    private static RequiredAccess GetRequiredAccess(WatchCommand.Create watch) =>
         new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
 
     /// <summary>
     /// Whether the client resumes a watch on a table that this node does not know yet, but might still receive through replication.
     /// </summary>
-    private bool MayBeTooNew(WatchCommand.Create request)
+    private bool MayArriveLater(WatchCommand.Create request)
     {
-        TableSnapshot open = tables.Snapshot;
-        if (open.TryGet(request.Table.Span, out _) || open.Fault(request.Table.Span) is not null)
+        ServedTableSet snapshot = tables.Snapshot;
+        if (snapshot.TryGet(request.Table.Span, out _) || snapshot.FindFault(request.Table.Span) is not null)
             return false;
-        if (!leadership.Leads && catalogue.IsAfterDeletion(request.Table.ToStringUtf8(), request.Start.Revision))
+        if (!leadership.IsLeaderSite && catalogue.IsAfterDeletion(request.Table.ToStringUtf8(), request.Start.Revision))
             return true;
-        if (request.Known is not { } known)
-            return request.Start.Revision > 0 && !leadership.Leads && !catalogue.HasDeleted(request.Table.ToStringUtf8());
-        return known.History == catalogue.History && known.Number > CatalogueKeys.NumberOf(catalogue.Epoch.Number, open.Revision);
+        if (request.ExpectedIncarnation is not { } expected)
+            return request.Start.Revision > 0 && !leadership.IsLeaderSite && !catalogue.WasDeleted(request.Table.ToStringUtf8());
+        return expected.History == catalogue.HistoryId
+            && expected.Number > CatalogueKeys.IncarnationNumber(catalogue.Epoch.Number, snapshot.CatalogueRevision);
     }
 
     /// <summary>
     /// Whether a missing table can never reach this node, because it was created under a former leader site (an earlier epoch).
     /// </summary>
-    private bool IsLost(Incarnation missing) =>
-        CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number && tables.Snapshot.Revision == catalogue.Group.Reader.Revision;
+    private bool IsTableLost(Incarnation missing) =>
+        CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number
+        && tables.Snapshot.CatalogueRevision == catalogue.Group.Reader.Revision;
 
-    private ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
-        known.History == here.History && known.Number > here.Number && !IsLost(known)
+    private ServerError IncarnationMismatchError(Incarnation expected, Incarnation actual) =>
+        expected.History == actual.History && expected.Number > actual.Number && !IsTableLost(expected)
             ? ServerError.Unavailable(
-                $"cannot start the watch: it is for a newer incarnation of the table (id {known}), which has not reached this node yet; "
+                $"cannot start the watch: it is for a newer incarnation of the table (id {expected}), which has not reached this node yet; "
                 + "try again")
             : ServerError.Precondition(
-                $"the watch cannot continue: it began on table id {known}, but on this node the table of that name has id {here}. "
-                + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgain}");
+                $"the watch cannot continue: it began on table id {expected}, but on this node the table of that name has id {actual}. "
+                + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgainHint}");
 
-    /// <summary>Returns the table's chain hash (the hash of all changes) up to a revision, or null if it is not available.</summary>
-    private static ChainHash? ChainAt(ServedTable table, long revision)
+    private static ChainHash? ChainHashAt(ServedTable table, long revision)
     {
         try
         {
@@ -241,11 +242,11 @@ internal sealed class WatchHub(
             if (revision == 0 || revision < reader.Break.Revision || revision > newest)
                 return null;
             if (revision == newest)
-                return reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
+                return reader.ReadChainHash(revision) is { Found: true } read ? read.Chain : null;
             // Check the record's revision: staged tables skip revision numbers, and the changelog then returns the next record.
             return reader.OpenChanges(revision, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
                 && record.Revision == revision
-                ? ChangeCodec.ReadChain(record.Record)
+                ? ChangeCodec.ReadChainHash(record.Record)
                 : null;
         }
         catch (Exception e) when (e is TableClosedException or ArgumentOutOfRangeException or StorageException or InvalidDataException)
@@ -257,33 +258,34 @@ internal sealed class WatchHub(
 
     // Returns the old table that a restore has replaced. A watch can use it while the restored table is still being copied to this node.
     // Returns null if there is no old table, or if the request shows that the client has already seen the restored one.
-    private ServedTable? ReplacedFor(WatchCommand.Create request) =>
-        tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
-            && (request.Known ?? replaced.Incarnation) == replaced.Incarnation
+    private ServedTable? FindReplacedTable(WatchCommand.Create request) =>
+        tables.FindReplaced(request.Table) is { } replaced
+            && request.Start.Revision <= alias.GetReadSource(replaced).Group.Reader.Revision + 1
+            && (request.ExpectedIncarnation ?? replaced.Incarnation) == replaced.Incarnation
             ? replaced
             : null;
 
-    private long LatestBreak(ServedTable watched)
+    private long LatestBreakRevision(ServedTable watched)
     {
         if (tables.Snapshot.Find(watched.Name) is not { } table)
             return 0;
         // A table's first revision normally counts as a history break. Drafts and ring tables are exempt, because they continue the history
         // of the table that they were copied from.
-        bool continues = table.Incarnation == watched.Incarnation && StagedName.IsCompanion(table.Name);
-        return Math.Max(continues ? 0 : table.First, alias.Serving(table).Group.Reader.Break.Revision);
+        bool continuesHistory = table.Incarnation == watched.Incarnation && StagedTableNames.IsDraftOrRing(table.Name);
+        return Math.Max(continuesHistory ? 0 : table.FirstRevision, alias.GetReadSource(table).Group.Reader.Break.Revision);
     }
 
-    private bool MayHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));
+    private bool CanSeeChainHash(Call call, ServedTable table) => access.Allows(call, RequiredAccess.ReadAll(table.Name));
 
-    private TableWatches WatchesOf(ServedTable table)
+    private TableWatches GetWatches(ServedTable table)
     {
         // Forgets deleted tables. Their watches have already ended.
-        if (_tables.Count > tables.Snapshot.Tables.Count)
+        if (_watchesByGroup.Count > tables.Snapshot.Tables.Count)
         {
-            foreach (ITableGroup deleted in _tables.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group)))
-                _tables.TryRemove(deleted, out _);
+            foreach (ITableGroup deleted in _watchesByGroup.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group)))
+                _watchesByGroup.TryRemove(deleted, out _);
         }
 
-        return _tables.GetOrAdd(table.Group, static (group, clock) => new TableWatches(group, clock), time);
+        return _watchesByGroup.GetOrAdd(table.Group, static (group, clock) => new TableWatches(group, clock), time);
     }
 }

@@ -18,7 +18,7 @@ internal abstract record WatchItem
     public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem
     {
         /// <summary>The cache of encoded bytes, shared by all watches that get these events. Null if only one watch gets them.</summary>
-        public EventEncodings? Encodings { get; private init; }
+        public EncodedEventCache? EncodingCache { get; private init; }
 
         /// <summary>The approximate memory use of the events in bytes, excluding previous values.</summary>
         internal long Bytes
@@ -27,14 +27,14 @@ internal abstract record WatchItem
             {
                 long bytes = 0;
                 foreach (ref readonly WatchEvent change in Items.AsSpan())
-                    bytes += change.Bytes;
+                    bytes += change.MemoryBytes;
                 return bytes;
             }
         }
 
         /// <param name="items">The events of one or more whole revisions. Must not be empty.</param>
-        internal static Events OfRevisions(ImmutableArray<WatchEvent> items, EventEncodings? encodings = null) =>
-            new(items, items[^1].Revision, IsComplete: true, items[^1].In.Chain) { Encodings = encodings };
+        internal static Events FromRevisions(ImmutableArray<WatchEvent> items, EncodedEventCache? encodings = null) =>
+            new(items, items[^1].Revision, IsComplete: true, items[^1].RevisionInfo.Chain) { EncodingCache = encodings };
 
         internal Events With(ImmutableArray<WatchEvent> items) => new(items, Revision, IsComplete, Chain);
     }
@@ -44,29 +44,28 @@ internal abstract record WatchItem
     public sealed record Progress(long Revision, ChainHash? Chain) : WatchItem;
 
     /// <summary>The last message of a watch, with the reason why it ended.</summary>
-    public sealed record Ended(WatchEnd End) : WatchItem;
+    public sealed record Ended(WatchEndReason End) : WatchItem;
 }
 
-/// <summary>The reason why a watch has ended.</summary>
-internal abstract record WatchEnd
+internal abstract record WatchEndReason
 {
-    private WatchEnd() { }
+    private WatchEndReason() { }
 
     /// <summary>The next revision that the watch needs was compacted.</summary>
-    /// <param name="Oldest">The oldest revision that a watch can start at.</param>
-    public sealed record Compacted(long Oldest) : WatchEnd;
+    /// <param name="OldestRevision">The oldest revision that a watch can start at.</param>
+    public sealed record Compacted(long OldestRevision) : WatchEndReason;
 
     /// <summary>
     /// The table's state on this node was replaced by a snapshot, or the table was closed. The client can try to resume with a new watch.
     /// </summary>
-    public sealed record Replaced : WatchEnd;
+    public sealed record Replaced : WatchEndReason;
 
     /// <summary>The client resumed from a history that this table does not have: the hash that it sent differs from the table's.</summary>
-    public sealed record OtherHistory : WatchEnd;
+    public sealed record OtherHistory : WatchEndReason;
 
     /// <summary>The watch was started in one ring of a staged table, but this node serves a different ring.</summary>
-    public sealed record OtherRing : WatchEnd;
+    public sealed record OtherRing : WatchEndReason;
 
     /// <summary>The table could not be read.</summary>
-    public sealed record Failed(Exception Cause) : WatchEnd;
+    public sealed record Failed(Exception Cause) : WatchEndReason;
 }

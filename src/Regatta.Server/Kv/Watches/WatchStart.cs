@@ -4,9 +4,9 @@ namespace Regatta.Server.Kv.Watches;
 
 /// <summary>The point in a table's history at which a watch starts or resumes.</summary>
 /// <param name="Revision">The first revision to deliver, 1 or more. It can be a future revision.</param>
-/// <param name="Skip">Number of events of that revision to skip, because they were received before.</param>
+/// <param name="EventsToSkip">Number of events of that revision to skip, because they were received before.</param>
 /// <param name="Chain">
 /// The running hash of the history that the client saw before <paramref name="Revision"/>, or null if unknown. The watch ends if the
 /// table's hash differs.
 /// </param>
-internal readonly record struct WatchStart(long Revision, long Skip, ChainHash? Chain);
+internal readonly record struct WatchStart(long Revision, long EventsToSkip, ChainHash? Chain);

@@ -8,9 +8,10 @@ internal sealed partial class WatchStream
 {
     private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
     {
-        // Reserve memory only if the watch will read from the changelog. Otherwise (IsFed), its events come from a small in-memory queue.
-        if (!watch.Watch.IsFed)
-            await _memory.TakeToReadAsync(cancellationToken);
+        // Reserve memory only if the watch will read from the changelog. Otherwise (ReadsFromQueue), its events come from a small in-memory
+        // queue.
+        if (!watch.Watch.ReadsFromQueue)
+            await _replyMemory.ReserveForReadAsync(cancellationToken);
         try
         {
             // Finish a large revision before turning to another watch, because only one can be covered by the reservation.
@@ -24,11 +25,11 @@ internal sealed partial class WatchStream
                     // Yield the thread, because the watch might scan a long stretch of the changelog without finding a matching event.
                     await Task.Yield();
             }
-            while (message is not null && watch.Watch.RetainedBytes > 0 && watch.Forbidden is null && IsOpen(watch));
+            while (message is not null && watch.Watch.RetainedBytes > 0 && watch.AccessError is null && IsOpen(watch));
         }
         finally
         {
-            _memory.TrimReply(0);
+            _replyMemory.TrimReservation(0);
         }
     }
 
@@ -36,22 +37,22 @@ internal sealed partial class WatchStream
     {
         while (true)
         {
-            SemaphoreSlim? reads = watch.Watch.IsFed && !watch.Request.Keys.WithPrevious ? null : hub.Reads;
-            if (reads is not null)
-                await reads.WaitAsync(cancellationToken);
-            long lacking;
+            SemaphoreSlim? readSlots = watch.Watch.ReadsFromQueue && !watch.Request.Keys.WithPrevious ? null : hub.ChangelogReadSlots;
+            if (readSlots is not null)
+                await readSlots.WaitAsync(cancellationToken);
+            long neededBytes;
             try
             {
-                lacking = TakeNext(watch, out WatchMessage? message);
-                if (lacking == 0)
+                neededBytes = TakeNext(watch, out WatchMessage? message);
+                if (neededBytes == 0)
                     return message;
             }
             finally
             {
-                reads?.Release();
+                readSlots?.Release();
             }
 
-            await _memory.TakeReplyAsync(lacking, cancellationToken);
+            await _replyMemory.ReserveAsync(neededBytes, cancellationToken);
         }
     }
 
@@ -61,20 +62,20 @@ internal sealed partial class WatchStream
     /// </returns>
     private long TakeNext(OpenWatch watch, out WatchMessage? message)
     {
-        ProgressBarrier? barrier = _progress?.Barrier;
-        long retained = watch.Watch.RetainedBytes;
+        WatchProgressBarrier? barrier = _pendingProgress?.Barrier;
+        long retainedBytes = watch.Watch.RetainedBytes;
         WatchItem? item = watch.Next(barrier?.Header.Revision);
-        if (item is WatchItem.Progress reached && reached.Revision >= barrier?.Header.Revision)
+        if (item is WatchItem.Progress progress && progress.Revision >= barrier?.Header.Revision)
         {
-            barrier.Arrive(watch);
+            barrier.MarkCaughtUp(watch);
             item = null;
         }
 
-        message = item is null ? null : Message(watch, item);
-        retained = Math.Min(Math.Max(retained, watch.Watch.RetainedBytes), _memory.MaxReplyBytes);
-        long bytes = item is WatchItem.Events large ? Math.Max(LargeSize(large), retained) : 0;
-        _memory.TrimReply(bytes);
-        if (item is not WatchItem.Events events || bytes == 0 || _memory.TryTakeReply(bytes))
+        message = item is null ? null : ToMessage(watch, item);
+        retainedBytes = Math.Min(Math.Max(retainedBytes, watch.Watch.RetainedBytes), _replyMemory.MaxReplyBytes);
+        long bytes = item is WatchItem.Events batch ? Math.Max(ReservationBytes(batch), retainedBytes) : 0;
+        _replyMemory.TrimReservation(bytes);
+        if (item is not WatchItem.Events events || bytes == 0 || _replyMemory.TryReserve(bytes))
             return 0;
         message = null;
         lock (_gate)
@@ -82,45 +83,47 @@ internal sealed partial class WatchStream
             // The client may have cancelled the watch meanwhile.
             if (!IsOpen(watch))
                 return 0;
-            watch.Repeat(events);
+            watch.Rewind(events);
         }
 
         return bytes;
     }
 
-    private WatchMessage Message(OpenWatch watch, WatchItem item)
+    private WatchMessage ToMessage(OpenWatch watch, WatchItem item)
     {
         switch (item)
         {
             case WatchItem.Events events:
-                watch.LastSent = events.Items[^1].Revision;
-                return Changes(watch, events);
+                watch.LastSentRevision = events.Items[^1].Revision;
+                return ToChangesMessage(watch, events);
             case WatchItem.Progress progress:
                 return new WatchMessage.Changes(
-                    watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null)
+                    watch.Id, watch.Table.Header(progress.Revision), [], HasMore: false, watch.IncludesChainHash ? progress.Chain : null)
                 { StalenessMs = hub.StalenessMs(watch) };
             case WatchItem.Ended { End: var end }:
                 // Close only this instance. The client might have cancelled it meanwhile and reused its id for a new watch.
                 Close(watch.Id, byServer: true, watch);
-                return hub.Ended(watch, end);
+                return hub.CreateEndMessage(watch, end);
             default:
                 throw new InvalidOperationException($"Unexpected watch item {item.GetType().Name}.");
         }
     }
 
-    private static WatchMessage.Changes Changes(OpenWatch watch, WatchItem.Events events) =>
-        new(watch.Id, watch.Table.Header(events.Revision), events.Items, More: !events.IsComplete, watch.HasHashes ? events.Chain : null)
+    private static WatchMessage.Changes ToChangesMessage(OpenWatch watch, WatchItem.Events events) =>
+        new(watch.Id, watch.Table.Header(events.Revision), events.Items, HasMore: !events.IsComplete, watch.IncludesChainHash
+            ? events.Chain
+            : null)
         {
-            Encodings = events.Encodings,
+            EncodingCache = events.EncodingCache,
         };
 
     /// <summary>Returns the bytes to reserve for a message with these events, or 0 if it is too small to need a reservation.</summary>
-    private static long LargeSize(WatchItem.Events events)
+    private static long ReservationBytes(WatchItem.Events events)
     {
         long bytes = 0;
         foreach (ref readonly WatchEvent change in events.Items.AsSpan())
-            bytes += EventOverhead + change.Key.Length + change.Value.Length
+            bytes += EventOverheadBytes + change.Key.Length + change.Value.Length
                 + (change.Previous is { } old ? old.Key.Length + old.Value.Length : 0);
-        return bytes > IReplyMemory.Small ? bytes : 0;
+        return bytes > IReplyMemoryBudget.MaxUnreservedBytes ? bytes : 0;
     }
 }

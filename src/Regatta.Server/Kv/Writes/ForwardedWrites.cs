@@ -14,44 +14,44 @@ namespace Regatta.Server.Kv.Writes;
 /// the error says so, and the write is not retried. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
-    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp, ReplyReservations replies)
+    LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, SessionConsistency sessions, ServedTables tables, GoWriteForwarder goWrites,
+    ReplicationWaiter catchUp, ReplyMemoryReserver replies)
 {
     public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
     {
-        ForwardedCall forwarded = router.Prepare(call, table);
+        ForwardedCall forwarded = router.PrepareForwardedCall(call, table);
         if (command is not GrantLeaseCommand)
             router.ThrowIfStalled(table);
-        await replies.ForForwardedAsync(call, table, command);
+        await replies.ReserveForwardedAsync(call, table, command);
         if (forwarded.IsToGoRegatta)
-            return await go.ForwardAsync(forwarded, command, deadline);
+            return await goWrites.ForwardAsync(forwarded, command, deadline);
 
-        WriteResult written = await leaderSite.WriteAsync(forwarded, command, deadline);
+        WriteResult result = await leaderSite.WriteAsync(forwarded, command, deadline);
         try
         {
             if (command is CompactCommand compact)
-                await CompactedAsync(table, compact.Revision, deadline.Token);
+                await WaitForCompactionAsync(table, compact.Revision, deadline.Token);
             else if (command is not GrantLeaseCommand)
-                await AppliedAsync(table, written.Header, deadline);
-            return written;
+                await WaitForApplyAsync(table, result.Header, deadline);
+            return result;
         }
         catch (ServerException)
         {
-            sessions.Note(call, table, written.Header);
+            sessions.Record(call, table, result.Header);
             throw;
         }
     }
 
-    /// <summary>Waits until this node has applied the write.</summary>
-    private async Task AppliedAsync(ByteString name, ReplyHeader header, CallDeadline deadline)
+    private async Task WaitForApplyAsync(ByteString name, ReplyHeader header, CallDeadline deadline)
     {
-        string applied = $"the write was applied at the leader site at revision {header.Revision}";
+        string message = $"the write was applied at the leader site at revision {header.Revision}";
         try
         {
             await catchUp.WaitAsync(name, header, deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired($"{applied}, but has not been replicated to this node yet", WriteOutcome.Applied);
+            throw deadline.ExpiredError($"{message}, but has not been replicated to this node yet", WriteOutcome.Applied);
         }
     }
 
@@ -59,7 +59,7 @@ internal sealed class ForwardedWrites(
     /// Waits until a forwarded compaction has taken effect on this node too. Reaching the deadline is not an error, because the leader site
     /// has already committed the compaction.
     /// </summary>
-    private async Task CompactedAsync(ByteString name, long revision, CancellationToken deadline)
+    private async Task WaitForCompactionAsync(ByteString name, long revision, CancellationToken deadline)
     {
         if (tables.Find(name) is { } table)
             await table.Group.WaitForCompactionAsync(revision, deadline).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

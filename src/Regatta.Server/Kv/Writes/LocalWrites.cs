@@ -15,52 +15,52 @@ namespace Regatta.Server.Kv.Writes;
 
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
 internal sealed class LocalWrites(
-    ServedTables tables, WriteGate gate, TxnCost cost, SortedReads sorted, WriteOrigins origins,
-    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyReservations replies, ServerOptions options)
+    ServedTables tables, WriteGate gate, TxnWorkLimiter cost, SortedReads sorted, WriteOriginStamper origins,
+    SessionConsistency sessions, LeaseAuthorizer leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyMemoryReserver replies,
+    ServerOptions options)
 {
-    /// <summary>Validates a write, proposes it to the table's Raft group, and waits for the result.</summary>
-    /// <param name="seen">The latest revision that the client's session has seen, or 0 if there is none.</param>
-    public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
+    public async ValueTask<WriteResult> ProposeAsync(
+        Call call, ByteString name, TableCommand command, long sessionRevision, CallDeadline deadline)
     {
         ServedTable table = gate.GetWritable(tables.Get(name));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
-        if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
+        if (command is GrantLeaseCommand && StagedTableNames.IsDraft(table.Name))
             throw ServerError.Precondition(
                 "a draft cannot have leases; keep locks and expiring keys in a table that does not use staged releases").ToException();
         // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
         sessions.ThrowIfReplaced(call, name, table);
-        sessions.ThrowIfGivenUp(call, name, seen);
+        sessions.ThrowIfDiscarded(call, name, sessionRevision);
         ITableReader reader = table.Group.Reader;
-        Validation.ThrowOnLimits(command, table.Limits);
+        RequestValidation.ThrowIfOverLimits(command, table.RequestLimits);
         if (command is TxnCommand or RevokeLeaseCommand)
             await leases.AuthorizeAsync(call, table, command, deadline);
-        if (call.HasEtcdRules || !command.IsBasic())
+        if (call.HasEtcdSemantics || !command.IsGoCompatible())
             await gate.EnsureFirstRevisionAsync(table, deadline);
         if (command is TxnCommand txn)
         {
             await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
-            SortedReads.ThrowIfLost(txn, reader);
+            SortedReads.ThrowIfPastUnavailable(txn, reader);
         }
 
         // Reserve memory for the reply before proposing the write. Once the write is applied, it is too late to refuse it.
-        long replyBytes = PreviousRecords.Measure(reader, command, (int)options.PageBytes, deadline);
-        if (replyBytes > IReplyMemory.Small && !call.Memory.TryTakeReply(replyBytes))
-            await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
+        long replyBytes = PrevKvSizeCheck.Measure(reader, command, (int)options.PageBytes, deadline);
+        if (replyBytes > IReplyMemoryBudget.MaxUnreservedBytes && !call.ReplyMemory.TryReserve(replyBytes))
+            await call.ReplyMemory.ReserveAsync(replyBytes, call.Cancellation);
         if (command is TxnCommand { IsEtcd: true } etcd)
-            await replies.ForEtcdAsync(call, name, etcd);
+            await replies.ReserveEtcdAsync(call, name, etcd);
 
         if (command is not PutCommand)
             await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
-        using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
+        using IDisposable? reservation = await quotas.AdmitAsync(call, table, command, deadline);
         ProposalOutcome outcome =
-            await gate.ConfirmAsync(table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token), deadline);
+            await gate.ConfirmLeaseAsync(table.Group.ProposeAsync(origins.Stamp(command, call), deadline.Token), deadline);
         CommandResult result = outcome.Result switch
         {
-            TxnResult answer => await CompleteAsync(table, (TxnCommand)command, answer, deadline),
+            TxnResult txnResult => await AddPastReadsAsync(table, (TxnCommand)command, txnResult, deadline),
             PutResult or DeleteRangeResult or AcceptedResult => outcome.Result,
-            _ => throw Failures.Proposal(outcome, deadline),
+            _ => throw RaftErrors.FromProposal(outcome, deadline),
         };
-        if (reader.IsRetiring && StagedName.IsDraft(table.Name))
+        if (reader.IsRetiring && StagedTableNames.IsDraft(table.Name))
             await readOnly.ConfirmDraftAsync(table, deadline);
         else if (reader.IsRetiring)
             readOnly.ConfirmNoImport(table);
@@ -71,17 +71,17 @@ internal sealed class LocalWrites(
     /// Completes a transaction's result by running its reads of past revisions. These reads run after the transaction has been applied, so
     /// if one fails, the error tells the client that the transaction took effect anyway.
     /// </summary>
-    private async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult answer, CallDeadline deadline)
+    private async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult txnResult, CallDeadline deadline)
     {
         try
         {
-            return await sorted.CompleteAsync(table, txn, answer, deadline);
+            return await sorted.AddPastReadsAsync(table, txn, txnResult, deadline);
         }
         catch (Exception e) when (e is ServerException or TableClosedException)
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"the transaction was applied at revision {answer.Revision}, but its reads of earlier revisions failed: "
+                $"the transaction was applied at revision {txnResult.Revision}, but its reads of earlier revisions failed: "
                     + e.Message,
                 WriteOutcome.Applied);
         }

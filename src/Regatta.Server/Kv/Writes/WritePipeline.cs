@@ -11,24 +11,25 @@ namespace Regatta.Server.Kv.Writes;
 /// (<see cref="LocalWrites"/>) or forward to the leader site (<see cref="ForwardedWrites"/>). Thread-safe.
 /// </summary>
 internal sealed class WritePipeline(
-    Authorizer access, HotKeys hotKeys, Traffic traffic, Sessions sessions, Router router, LocalWrites local, ForwardedWrites forwarded)
+    Authorizer access, HotKeyTracker hotKeys, TrafficCounters traffic, SessionConsistency sessions, LeaderSiteRouter router,
+    LocalWrites local, ForwardedWrites forwarded)
 {
     /// <summary>Executes a write, and waits until it is durable at the leader site and applied on this node.</summary>
     /// <exception cref="ServerException">The write failed. <see cref="ServerException.Outcome"/> says whether it was applied.</exception>
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TableCommand command)
     {
         access.Authorize(call, table, command);
-        hotKeys.Count(table, command);
-        long started = traffic.StartWrite();
-        long seen = await sessions.BeginAsync(call, table);
-        Validation.ThrowOnForm(table, command);
-        WriteResult written = await router.RunAsync(
+        hotKeys.Record(table, command);
+        long startedAt = traffic.StartWrite();
+        long sessionRevision = await sessions.BeginAsync(call, table);
+        RequestValidation.ThrowIfMalformed(table, command);
+        WriteResult result = await router.RunAsync(
             call,
             table,
-            here: deadline => local.ProposeAsync(call, table, command, seen, deadline),
-            there: deadline => forwarded.ForwardAsync(call, table, command, deadline));
-        sessions.Note(call, table, written.Header);
-        traffic.CountWrite(started);
-        return written;
+            runLocally: deadline => local.ProposeAsync(call, table, command, sessionRevision, deadline),
+            forward: deadline => forwarded.ForwardAsync(call, table, command, deadline));
+        sessions.Record(call, table, result.Header);
+        traffic.RecordWrite(startedAt);
+        return result;
     }
 }

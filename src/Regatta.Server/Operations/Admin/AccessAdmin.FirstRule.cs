@@ -11,16 +11,16 @@ namespace Regatta.Server.Operations.Admin;
 // which would otherwise stop their replication. They would then never receive the rule, and would stay open to everybody.
 internal sealed partial class AccessAdmin
 {
-    private static IEnumerable<string> NotesOn(AccessRule[] kept)
+    private static IEnumerable<string> DescribeFollowerRules(AccessRule[] rules)
     {
-        foreach (AccessRule rule in kept)
+        foreach (AccessRule rule in rules)
         {
-            string who = UntrustedText.Argument(rule.Who);
-            yield return $"{rule.Who} follows this site, and was granted 'follow'. To let it forward writes: "
-                + $"`regatta access grant {who} '*' follow,forward`. If it is not yours: `regatta access revoke {who} '*'`";
+            string identity = UntrustedText.ShellArgument(rule.Principal);
+            yield return $"{rule.Principal} follows this site, and was granted 'follow'. To let it forward writes: "
+                + $"`regatta access grant {identity} '*' follow,forward`. If it is not yours: `regatta access revoke {identity} '*'`";
         }
 
-        if (kept.Length > 0)
+        if (rules.Length > 0)
             yield return "no site may be promoted now: grant follow,forward,promote to this site, "
                 + "and to a follower site that you fully trust";
     }
@@ -31,23 +31,23 @@ internal sealed partial class AccessAdmin
     /// </summary>
     private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
     {
-        if (!before.IsOpen || catalogue.AllSiteNodes().IsEmpty
-            || changes.Aggregate(before, AccessRecords.Apply) is not { IsOpen: false } after)
+        if (!before.IsUnrestricted || catalogue.AllSiteNodes().IsEmpty
+            || changes.Aggregate(before, AccessRecords.Apply) is not { IsUnrestricted: false } after)
             return [];
         return
         [
             .. catalogue.AllSiteNodes()
-                .Where(node => node.Site != leadership.Site && node.Who is { Length: > 0 }
+                .Where(node => node.Site != leadership.SiteId && node.Who is { Length: > 0 }
                     && !after.Grants(SitePlacements.IdentityOf(node), AccessRights.Follow))
-                .Select(WhoIs).Distinct()
-                .Select(static who => new AccessRule(who, AccessRule.AllTables, ByteString.Empty, AccessRights.Follow))
-                .Where(static rule => rule is { Who: not AccessRule.Everybody } && rule.Problem() is null)
-                .Select(rule => after.Rules.FirstOrDefault(other => IsSame(other, rule)) is { } same
-                    ? same with { Rights = same.Rights | rule.Rights }
+                .Select(RuleSubjectOf).Distinct()
+                .Select(static identity => new AccessRule(identity, AccessRule.AllTables, ByteString.Empty, AccessRights.Follow))
+                .Where(static rule => rule is { Principal: not AccessRule.Everybody } && rule.Validate() is null)
+                .Select(rule => after.Rules.FirstOrDefault(other => HasSameScope(other, rule)) is { } existing
+                    ? existing with { Rights = existing.Rights | rule.Rights }
                     : rule),
         ];
 
-        static string WhoIs(SiteNodeRecord node) =>
+        static string RuleSubjectOf(SiteNodeRecord node) =>
             node.Groups?.Contains(node.SiteName) == true ? AccessRule.GroupPrefix + node.SiteName : node.Who!;
     }
 }

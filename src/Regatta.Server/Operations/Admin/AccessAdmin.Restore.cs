@@ -10,7 +10,7 @@ namespace Regatta.Server.Operations.Admin;
 // Installs the rules, tokens, table limits and joined sites of a backup. See docs/design/decisions/0081.
 internal sealed partial class AccessAdmin
 {
-    private static readonly ServerError NoAdministrator = ServerError.Precondition(
+    private static readonly ServerError CallerNotAdministrator = ServerError.Precondition(
         "cannot restore the backup, because you are not an administrator under its access rules; nothing was changed. "
             + "Use the certificate or token of an administrator of the site that was backed up, or restore with --without-access-rules");
 
@@ -23,58 +23,59 @@ internal sealed partial class AccessAdmin
             throw ServerError.Invalid("cannot restore access rules, because the backup has no access rules").ToException();
         if (copy.Rules.Count == 0)
             access.CheckTablesToken(call);
-        RestoredAccess backup = RestoredAccess.Read(copy);
+        RestoredAccessRecords backup = RestoredAccessRecords.Read(copy);
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         RestoreAccessResponse response = new();
-        AccessPolicy current = writer.Policy();
-        if (Plan(current) is not [_, ..] planned)
+        AccessPolicy current = writer.ReadPolicy();
+        if (PlanChanges(current) is not [_, ..] plannedChanges)
             return response;
         if (isDryRun)
-            writer.ThrowIfCredentialsAreAtRisk(current, planned, call);
+            writer.ThrowIfCredentialsAreAtRisk(current, plannedChanges, call);
         else
-            await writer.ChangeAsync(Plan, call);
+            await writer.ChangeAsync(PlanChanges, call);
         return response;
 
-        TxnOp[] Plan(AccessPolicy policy)
+        TxnOp[] PlanChanges(AccessPolicy policy)
         {
             // A backup without rules leaves the site without rules. It must not undo later changes when it is restored a second time.
-            bool installs = policy.IsOpen
-                && (copy.Rules.Count > 0 || !catalogue.Group.Reader.Get(AccessRecords.VersionKey, withValue: false).Found);
-            TxnOp[] changes = installs ? [.. RuleChanges(call, copy, backup, policy), .. backup.SiteChanges(policy)] : [];
-            response = new() { Installed = installs, Notes = { backup.Notes(policy, installs) } };
+            bool shouldInstall = policy.IsUnrestricted
+                && (copy.Rules.Count > 0 || !catalogue.Group.Reader.Get(AccessRecords.RulesVersionKey, withValue: false).Found);
+            TxnOp[] changes = shouldInstall ? [.. RuleChanges(call, copy, backup, policy), .. backup.SiteChanges(policy)] : [];
+            response = new() { Installed = shouldInstall, Notes = { backup.GetWarnings(policy, shouldInstall) } };
             // Unlike a first rule, a restore grants nothing to the sites that follow: a revoked site can connect while there are no rules.
             if (RulesForFollowers(policy, changes) is [_, ..] missing)
-                response.Notes.Add($"the backup's rules do not let {Names([.. missing.Select(static rule => rule.Who)])} follow this site");
-            string[] revoked = [.. backup.RevokedKeys.Except(policy.RevokedKeys).Order(StringComparer.Ordinal)];
+                response.Notes.Add(
+                    $"the backup's rules do not let {FormatNames([.. missing.Select(static rule => rule.Principal)])} follow this site");
+            string[] revoked = [.. backup.RevokedKeys.Except(policy.RevokedKeyHashes).Order(StringComparer.Ordinal)];
             response.RevokesKeys = revoked.Length > 0;
             if (response.RevokesKeys)
-                response.Notes.Add($"the keys that are revoked in the backup are revoked here too: {Names(revoked)}");
-            return [.. changes, .. revoked.Select(AccessRecords.RevokeKey)];
+                response.Notes.Add($"the keys that are revoked in the backup are revoked here too: {FormatNames(revoked)}");
+            return [.. changes, .. revoked.Select(AccessRecords.RevokeKeyOp)];
         }
     }
 
-    private TxnOp[] RuleChanges(Call call, AccessCopy copy, RestoredAccess backup, AccessPolicy policy)
+    private TxnOp[] RuleChanges(Call call, AccessCopy copy, RestoredAccessRecords backup, AccessPolicy policy)
     {
         if (copy.Rules.Count == 0)
             return [];
         StoredToken[] tokens = [.. copy.Tokens.Select(StoredToken.Parse)];
-        string? carried = call.BearerToken is { } sent ? AccessRecords.HashOf(sent) : null;
-        Caller caller = tokens.FirstOrDefault(token => token.Hash == carried)?.Identify(time) ?? access.CallerOf(call);
-        if (AccessPolicy.LockOut(backup.Rules, caller) is not null)
-            throw NoAdministrator.ToException();
-        DateTimeOffset? limit = access.CallerOf(call).Expires ?? caller.Expires;
-        if (backup.Rules.Any(static rule => rule.Who == AccessRule.Everybody))
-            Authorizer.ThrowIfOutlives(limit, expires: null, "the backup's rule for everybody");
+        string? callerHash = call.BearerToken is { } bearer ? AccessRecords.HashToken(bearer) : null;
+        Caller caller = tokens.FirstOrDefault(token => token.Hash == callerHash)?.Identify(time) ?? access.GetCaller(call);
+        if (AccessPolicy.CheckAdminLockout(backup.Rules, caller) is not null)
+            throw CallerNotAdministrator.ToException();
+        DateTimeOffset? callerExpiry = access.GetCaller(call).ExpiresAt ?? caller.ExpiresAt;
+        if (backup.Rules.Any(static rule => rule.Principal == AccessRule.Everybody))
+            Authorizer.ThrowIfOutlives(callerExpiry, expiresAt: null, "the backup's rule for everybody");
         foreach (StoredToken token in tokens)
-            Authorizer.ThrowIfOutlives(limit, token.Expires, "a token in the backup");
+            Authorizer.ThrowIfOutlives(callerExpiry, token.ExpiresAt, "a token in the backup");
         return
         [
             // Delete the existing tokens, because while there were no rules, anybody could create a token for any name.
-            .. Deletions(policy, static _ => true, call),
-            .. backup.Rules.Select(AccessRecords.Put),
+            .. DeleteTokenOps(policy, static _ => true, call),
+            .. backup.Rules.Select(AccessRecords.PutOp),
             .. copy.Tokens.Select(token => new TxnOp.Put(
-                AccessRecords.KeyOfToken(token.Key), AccessRecords.EncodeToken(token.Value, time.GetUtcNow()), WantPrevious: false)),
+                AccessRecords.TokenKey(token.Key), AccessRecords.EncodeToken(token.Value, time.GetUtcNow()), WantPrevious: false)),
         ];
     }
 }

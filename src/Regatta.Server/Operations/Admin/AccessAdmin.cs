@@ -13,33 +13,34 @@ namespace Regatta.Server.Operations.Admin;
 /// Methods that make a change return the catalogue's revision. Thread-safe.
 /// </summary>
 internal sealed partial class AccessAdmin(
-    TableCatalogue catalogue, AccessWriter writer, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines, TimeProvider time)
+    TableCatalogue catalogue, AccessWriter writer, Authorizer access, SiteLeadership leadership, CallDeadlinePool deadlines,
+    TimeProvider time)
 {
-    private const string RegisterAgain =
+    private const string ReregistrationNote =
         "the nodes of this rule that version 1.0.0-rc.1 has registered are unlisted until they reach the leader site again";
 
-    private static readonly ServerError NoRule = ServerError.NotFound(
+    private static readonly ServerError RuleNotFound = ServerError.NotFound(
         "no access rule has exactly this identity or group, table pattern and key prefix; `regatta access list` shows all rules");
 
     public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
     {
         access.AuthorizeAccessChange(call, rule.ToString());
-        if (rule.Problem() is { } problem)
+        if (rule.Validate() is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        if (rule.Who == AccessRule.Everybody)
-            access.ThrowIfOutlivesCaller(call, expires: null, "a rule for everybody");
+        if (rule.Principal == AccessRule.Everybody)
+            access.ThrowIfOutlivesCaller(call, expiresAt: null, "a rule for everybody");
         string[] notes = [];
         long revision = await writer.ChangeAsync(
             policy =>
             {
-                writer.ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
-                AccessRule[] forFollowers = RulesForFollowers(policy, [AccessRecords.Put(rule)]);
-                TxnOp[] unlisted = UnlistUnchecked(policy, rule);
-                notes = [.. NotesOn(forFollowers), .. unlisted.Length > 0 ? [RegisterAgain] : Array.Empty<string>()];
+                writer.ThrowIfLockedOut([.. policy.Rules.Where(other => !HasSameScope(other, rule)), rule], call);
+                AccessRule[] followerRules = RulesForFollowers(policy, [AccessRecords.PutOp(rule)]);
+                TxnOp[] unlisted = UnregisterUnverifiedOps(policy, rule);
+                notes = [.. DescribeFollowerRules(followerRules), .. unlisted.Length > 0 ? [ReregistrationNote] : Array.Empty<string>()];
                 // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
                 // name.
-                TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
-                return [AccessRecords.Put(rule), .. deletions, .. unlisted, .. forFollowers.Select(AccessRecords.Put)];
+                TxnOp[] deletions = policy.IsUnrestricted ? DeleteTokenOps(policy, static _ => true, call) : [];
+                return [AccessRecords.PutOp(rule), .. deletions, .. unlisted, .. followerRules.Select(AccessRecords.PutOp)];
             },
             call);
         return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
@@ -51,10 +52,10 @@ internal sealed partial class AccessAdmin(
         return writer.ChangeAsync(
             policy =>
             {
-                if (!policy.Rules.Any(other => IsSame(other, rule)))
-                    throw NoRule.ToException();
-                writer.ThrowIfLockedOut(policy.Rules.RemoveAll(other => IsSame(other, rule)), call);
-                return [TableCatalogue.Delete(AccessRecords.KeyOf(rule))];
+                if (!policy.Rules.Any(other => HasSameScope(other, rule)))
+                    throw RuleNotFound.ToException();
+                writer.ThrowIfLockedOut(policy.Rules.RemoveAll(other => HasSameScope(other, rule)), call);
+                return [TableCatalogue.Delete(AccessRecords.RuleKey(rule))];
             },
             call);
     }
@@ -63,21 +64,22 @@ internal sealed partial class AccessAdmin(
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
         using CallDeadline deadline = deadlines.Start(call);
-        await catalogue.Group.BarrierAsync(deadline);
-        return writer.Policy();
+        await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
+        return writer.ReadPolicy();
     }
 
     /// <summary>
     /// Returns operations that delete the node records of 1.0.0-rc.1 to which a rule would give the right <c>promote</c>. A relay may have
     /// invented them. Real nodes register again.
     /// </summary>
-    private TxnOp[] UnlistUnchecked(AccessPolicy policy, AccessRule rule) => policy.IsOpen || !rule.Rights.HasFlag(AccessRights.Promote)
-        ? []
-        : [.. catalogue.AllSiteNodes()
-            .Where(node => node is { IsChecked: false, Who: not null } && node.Site != leadership.Site
-                && rule.Concerns(node.ProvenIdentity) && !policy.Grants(node.ProvenIdentity, AccessRights.Promote))
-            .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId)))];
+    private TxnOp[] UnregisterUnverifiedOps(AccessPolicy policy, AccessRule rule) =>
+        policy.IsUnrestricted || !rule.Rights.HasFlag(AccessRights.Promote)
+            ? []
+            : [.. catalogue.AllSiteNodes()
+                .Where(node => node is { IsChecked: false, Who: not null } && node.Site != leadership.SiteId
+                    && rule.AppliesTo(node.ProvenIdentity) && !policy.Grants(node.ProvenIdentity, AccessRights.Promote))
+                .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNodeKey(node.Site, node.NodeId)))];
 
-    private static bool IsSame(AccessRule one, AccessRule other) =>
-        (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);
+    private static bool HasSameScope(AccessRule rule, AccessRule other) =>
+        (rule.Principal, rule.TablePattern, rule.KeyPrefix) == (other.Principal, other.TablePattern, other.KeyPrefix);
 }

@@ -10,10 +10,11 @@ namespace Regatta.Server.Operations.Admin;
 /// At a follower site: forwards the creation or deletion of a table to the leader site, and waits until this node has applied it.
 /// Thread-safe.
 /// </summary>
-internal sealed class ForwardedTableChanges(Router router, IForwarder leaderSite, ServedTables served, CatchUp catchUp, TimeProvider time)
+internal sealed class ForwardedTableChanges(
+    LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, ServedTables served, ReplicationWaiter catchUp, TimeProvider time)
 {
     // Go Regatta's replication port has no Tables service.
-    private static readonly ServerError LeaderSiteRunsGo = ServerError.Precondition(
+    private static readonly ServerError LeaderSiteRunsGoError = ServerError.Precondition(
         "this follower site cannot create or delete tables, because the leader site runs Go Regatta; "
         + "send the request to a node of the leader site");
 
@@ -22,39 +23,39 @@ internal sealed class ForwardedTableChanges(Router router, IForwarder leaderSite
     {
         ForwardedCall forwarded = Prepare(call, name);
         long groupId = await leaderSite.CreateTableAsync(forwarded, deadline);
-        string created = $"table '{name}' was created at the leader site";
+        string message = $"table '{name}' was created at the leader site";
         try
         {
             await catchUp.WaitAsync(forwarded.Table, new ReplyHeader { GroupId = groupId }, deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired($"{created}, but has not been replicated to this node yet", WriteOutcome.Applied);
+            throw deadline.ExpiredError($"{message}, but has not been replicated to this node yet", WriteOutcome.Applied);
         }
 
-        return served.Snapshot.Fault(forwarded.Table.Span) is { } fault
+        return served.Snapshot.FindFault(forwarded.Table.Span) is { } fault
             ? throw new ServerException(
-                ErrorKind.Unknown, $"{created}, but this node cannot serve it: {fault.Message}", WriteOutcome.Applied)
+                ErrorKind.Unknown, $"{message}, but this node cannot serve it: {fault.Message}", WriteOutcome.Applied)
             : groupId;
     }
 
     public async Task DeleteAsync(Call call, string name, CallDeadline deadline)
     {
         ForwardedCall forwarded = Prepare(call, name);
-        ServedTable? known = served.Find(forwarded.Table) ?? await router.FindNewAsync(forwarded.Table, deadline);
+        ServedTable? existing = served.Find(forwarded.Table) ?? await router.CatchUpAndFindAsync(forwarded.Table, deadline);
         await leaderSite.DeleteTableAsync(forwarded, deadline);
-        if (!await NextChange.TryUntilAsync(IsGone, time, deadline.Token))
-            throw deadline.Expired($"table '{name}' was deleted at the leader site, but this node still has it", WriteOutcome.Applied);
+        if (!await ChangeWaiter.TryWaitUntilAsync(IsDeleted, time, deadline.Token))
+            throw deadline.ExpiredError($"table '{name}' was deleted at the leader site, but this node still has it", WriteOutcome.Applied);
 
-        bool IsGone(NextChange next)
+        bool IsDeleted(ChangeWaiter waiter)
         {
-            next.Of(served.Published);
-            return known is null || served.Closed is not null || served.Find(forwarded.Table)?.Incarnation != known.Incarnation;
+            waiter.Register(served.TablesPublished);
+            return existing is null || served.CloseError is not null || served.Find(forwarded.Table)?.Incarnation != existing.Incarnation;
         }
     }
 
     private ForwardedCall Prepare(Call call, string name) =>
         router.PrepareAdmin(call, ByteString.CopyFromUtf8(name), comparesHistory: false) is { IsToGoRegatta: false } forwarded
             ? forwarded
-            : throw LeaderSiteRunsGo.ToException();
+            : throw LeaderSiteRunsGoError.ToException();
 }

@@ -18,20 +18,20 @@ namespace Regatta.Server.Operations.Admin;
 /// Its errors match those of Go Regatta, for compatibility. Thread-safe.
 /// </summary>
 internal sealed class TableAdmin(
-    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
-    TableRetirement retirement, WriteGate gate, Router router, Sessions sessions, ForwardedTableChanges forwarded,
-    CallDeadlines deadlines)
+    Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableCapacityCheck admission, ServedTables served,
+    TableRetirement retirement, WriteGate gate, LeaderSiteRouter router, SessionConsistency sessions, ForwardedTableChanges forwarded,
+    CallDeadlinePool deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name)
     {
         AdmitChange(call, name);
-        if (TableName.Problem(name) is { } problem)
+        if (TableName.Validate(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        return await router.RunAsync(call, ByteString.Empty, HereAsync, deadline => forwarded.CreateAsync(call, name, deadline));
+        return await router.RunAsync(call, ByteString.Empty, RunLocallyAsync, deadline => forwarded.CreateAsync(call, name, deadline));
 
         // Skip the table limit check if the table exists, so that the error is "already exists" rather than "too many tables".
-        async ValueTask<long> HereAsync(CallDeadline deadline) => CatalogueKeys.GroupOf(served.Snapshot.Find(name) is null
+        async ValueTask<long> RunLocallyAsync(CallDeadline deadline) => CatalogueKeys.ToGroupId(served.Snapshot.Find(name) is null
             ? await admission.RunAsync(() => CreateAsync(name, deadline), deadline.Token)
             : await CreateAsync(name, deadline));
     }
@@ -39,16 +39,16 @@ internal sealed class TableAdmin(
     public async Task DeleteAsync(Call call, string name)
     {
         AdmitChange(call, name);
-        await router.RunAsync(call, ByteString.Empty, HereAsync, ThereAsync);
+        await router.RunAsync(call, ByteString.Empty, RunLocallyAsync, ForwardAsync);
 
-        async ValueTask<bool> HereAsync(CallDeadline deadline)
+        async ValueTask<bool> RunLocallyAsync(CallDeadline deadline)
         {
             long revision = await DeleteAsync(name, deadline);
-            await ReconciledAsync(revision, deadline, $"table '{name}' is deleted; its data is still being removed");
+            await WaitForReconcileAsync(revision, deadline, $"table '{name}' is deleted; its data is still being removed");
             return true;
         }
 
-        async Task<bool> ThereAsync(CallDeadline deadline)
+        async Task<bool> ForwardAsync(CallDeadline deadline)
         {
             await forwarded.DeleteAsync(call, name, deadline);
             return true;
@@ -63,9 +63,9 @@ internal sealed class TableAdmin(
                 "tables cannot be listed on the replication port; connect to the client API port (api.address)");
         access.AuthorizeListing(call);
         access.CheckTablesToken(call);
-        served.ThrowUnlessListed();
+        served.ThrowIfNoCatalogue();
         using CallDeadline deadline = deadlines.Start(call);
-        await catalogue.Group.BarrierAsync(deadline);
+        await catalogue.Group.ReadBarrierOrThrowAsync(deadline);
         return catalogue.Read().Tables;
     }
 
@@ -82,40 +82,42 @@ internal sealed class TableAdmin(
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
         long epoch = catalogue.Epoch.Number;
-        ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
         if (outcome.Result is not TxnResult created)
-            throw Failures.Proposal(outcome, deadline);
+            throw RaftErrors.FromProposal(outcome, deadline);
         if (!created.Succeeded)
             throw ServerError.Invalid("table already exists").ToException();
-        long number = CatalogueKeys.NumberOf(epoch, created.Revision);
-        await ReadyAsync(name, number, deadline);
-        return number;
+        long incarnation = CatalogueKeys.IncarnationNumber(epoch, created.Revision);
+        await WaitUntilReadyAsync(name, incarnation, deadline);
+        return incarnation;
     }
 
-    private async Task ReadyAsync(string name, long number, CallDeadline deadline)
+    private async Task WaitUntilReadyAsync(string name, long incarnation, CallDeadline deadline)
     {
-        string fate = $"table '{name}' is created, but does not accept writes yet";
-        await ReconciledAsync(CatalogueKeys.RevisionOf(number), deadline, fate);
-        TableSnapshot tables = served.Snapshot;
+        string message = $"table '{name}' is created, but does not accept writes yet";
+        await WaitForReconcileAsync(CatalogueKeys.CreateRevisionOf(incarnation), deadline, message);
+        ServedTableSet tables = served.Snapshot;
         // If the new table is neither open nor faulted, another client has already deleted it. The creation still counts as successful.
-        if (tables.Find(name) is { } table && table.Incarnation.Number == number)
-            await AcceptsAsync(table, deadline, fate);
+        if (tables.Find(name) is { } table && table.Incarnation.Number == incarnation)
+            await WaitUntilWritableAsync(table, deadline, message);
         else if (tables.Faults.TryGetValue(name, out ServerError? fault))
-            throw Done($"the table is created, but {fault.Message}", fault.Kind == ErrorKind.Unavailable ? ErrorKind.Unknown : fault.Kind);
+            throw AppliedError(
+                $"the table is created, but {fault.Message}", fault.Kind == ErrorKind.Unavailable ? ErrorKind.Unknown : fault.Kind);
     }
 
-    private static async Task AcceptsAsync(ServedTable table, CallDeadline deadline, string fate)
+    private static async Task WaitUntilWritableAsync(ServedTable table, CallDeadline deadline, string message)
     {
-        await table.Group.WaitForRevisionAsync(table.First, deadline.Token).AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await table.Group.WaitForRevisionAsync(table.FirstRevision, deadline.Token).AsTask()
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         BarrierOutcome outcome = await table.Group.ReadBarrierAsync(deadline.Token);
         if (outcome.Succeeded)
             return;
         // Do not return UNAVAILABLE or pass on the read barrier's error message. Either could suggest that the call had no effect, but the
         // table was created.
-        throw deadline.Token.IsCancellationRequested ? deadline.Expired(fate, WriteOutcome.Applied) : Done(fate);
+        throw deadline.Token.IsCancellationRequested ? deadline.ExpiredError(message, WriteOutcome.Applied) : AppliedError(message);
     }
 
-    private async Task ReconciledAsync(long revision, CallDeadline deadline, string fate)
+    private async Task WaitForReconcileAsync(long revision, CallDeadline deadline, string message)
     {
         try
         {
@@ -123,21 +125,22 @@ internal sealed class TableAdmin(
         }
         catch (TableClosedException)
         {
-            throw Done("this node is stopping: " + fate);
+            throw AppliedError("this node is stopping: " + message);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired(fate, WriteOutcome.Applied);
+            throw deadline.ExpiredError(message, WriteOutcome.Applied);
         }
     }
 
-    private static ServerException Done(string fate, ErrorKind kind = ErrorKind.Unknown) => new(kind, fate, WriteOutcome.Applied);
+    private static ServerException AppliedError(string message, ErrorKind kind = ErrorKind.Unknown) =>
+        new(kind, message, WriteOutcome.Applied);
 
     private async Task ThrowIfStagedAsync(string name, CallDeadline deadline)
     {
         // Always allow deleting a damaged table. A deleted draft or ring table is then recreated from its staged table.
         if (served.Snapshot.Faults.ContainsKey(name)
-            || served.Snapshot.Find(StagedName.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
+            || served.Snapshot.Find(StagedTableNames.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
             return;
         await table.Group.BarrierBeforeWriteAsync(deadline);
         if (table.Group.Reader.Staging.IsStaged)
@@ -156,11 +159,11 @@ internal sealed class TableAdmin(
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
-            await retirement.AnnounceAsync(table, deadline.Token);
-            ProposalOutcome outcome = await gate.ConfirmAsync(
+            await retirement.RetireAsync(table, deadline.Token);
+            ProposalOutcome outcome = await gate.ConfirmLeaseAsync(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             if (outcome.Result is not TxnResult deleted)
-                throw Failures.Proposal(outcome, deadline);
+                throw RaftErrors.FromProposal(outcome, deadline);
             // If the transaction failed, the table was deleted (and perhaps recreated) after the read above, so try again.
             if (deleted.Succeeded)
                 return deleted.Revision;

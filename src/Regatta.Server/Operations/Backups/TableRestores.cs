@@ -19,17 +19,18 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Operations.Backups;
 
 /// <summary>
-/// Restores tables from backups at the leader site. <see cref="HiddenTables"/> keeps each table invisible to clients until it is fully
-/// restored. Thread-safe.
+/// Restores tables from backups at the leader site. <see cref="PrefilledTableCreator"/> keeps each table invisible to clients until it is
+/// fully restored. Thread-safe.
 /// </summary>
 internal sealed partial class TableRestores(
-    HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
-    HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, StagedRestores staged, ILogger<TableRestores> logger)
+    PrefilledTableCreator hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
+    HistoryBreakProposer breaks, NodeDirectory directory, ServerOptions options, StagedTableRestoreGuard staged,
+    ILogger<TableRestores> logger)
 {
-    private static readonly ServerError Elsewhere = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
         "this node cannot restore tables, because its site is not the leader site; use a node of the leader site");
 
-    private static readonly ServerError Disabled = ServerError.Precondition(
+    private static readonly ServerError TablesDisabledError = ServerError.Precondition(
         "this node cannot restore tables, because its tables.enabled setting is false; set it to true, or use another node");
 
     /// <summary>Restores a table from a backup, and completes when the table is usable on this node.</summary>
@@ -48,9 +49,9 @@ internal sealed partial class TableRestores(
     {
         call.AuditDetail = table.DryRun ? "dry run" : null;
         Action reauthorize = Admit(call, table.Name);
-        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid(
+        SnapshotManifest manifest = BackupManifestMessages.ToManifest(table.Files ?? throw ServerError.Invalid(
             "the restore request does not list the backup's files; set the field 'files'").ToException());
-        await using ClientFiles files = new(manifest, ReadAsync);
+        await using ClientBackupFiles files = new(manifest, ReadAsync);
         return await InstallAsync(table, files, reauthorize, cancellationToken);
 
         Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
@@ -73,17 +74,17 @@ internal sealed partial class TableRestores(
             reauthorize();
             return chunk;
         });
-        using ReceivedSnapshot backup =
-            await ReceivedSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
+        using ReceivedGoSnapshot backup =
+            await ReceivedGoSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
         // A Go Regatta backup has no revisions, so give all its keys a revision above any that a table of this name has used.
-        long revision = breaks.Above(KnownRevision(name), bump: 0);
-        await using ITableFiles files = await groups.BuildAsync(
-            catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
+        long revision = breaks.GetBreakRevision(HighestKnownRevision(name), bump: 0);
+        await using ISnapshotFileSet files = await groups.BuildSnapshotAsync(
+            catalogue.Incarnation, revision, epoch: default, backup.ReadPages(revision, cancellationToken).ToAsyncEnumerable(),
             cancellationToken);
         await InstallAsync(new RestoreTable { Name = name, Replace = true }, files, reauthorize, cancellationToken);
     }
 
-    private static ServerError Exists(string name) => new(
+    private static ServerError AlreadyExistsError(string name) => new(
         ErrorKind.AlreadyExists,
         $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
 
@@ -92,7 +93,7 @@ internal sealed partial class TableRestores(
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Admin(name));
         access.CheckTablesToken(call);
-        if (StagedName.IsRing(name))
+        if (StagedTableNames.IsRing(name))
         {
             throw ServerError.Invalid(
                 "cannot restore to a name of the form TABLE@RING, which is reserved for staged releases; "
@@ -100,89 +101,93 @@ internal sealed partial class TableRestores(
                 .ToException();
         }
 
-        if (StagedName.Problem(name) is { } problem)
+        if (StagedTableNames.Validate(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         gate.ThrowIfHoldingWrites();
         if (!gate.IsLeaderSite)
-            throw Elsewhere.ToException();
+            throw NotLeaderSiteError.ToException();
         if (!options.TablesEnabled)
-            throw Disabled.ToException();
+            throw TablesDisabledError.ToException();
         return reauthorize;
     }
 
-    private Task<long> InstallAsync(RestoreTable table, ITableFiles files, Action reauthorize, CancellationToken cancellationToken) =>
+    private Task<long> InstallAsync(RestoreTable table, ISnapshotFileSet files, Action reauthorize, CancellationToken cancellationToken) =>
         InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
 
     /// <summary>Installs files as a hidden table, breaks its history, and gives it its name. The caller must be authorized.</summary>
-    /// <param name="amend">Adds the caller's own steps and checks.</param>
+    /// <param name="customize">Adds the caller's own steps and checks.</param>
     /// <returns>The table's incarnation number, or 0 for a dry run.</returns>
     public async Task<long> InstallAsync(
-        RestoreTable table, ITableFiles files, Action reauthorize, Func<NewTable, NewTable> amend, CancellationToken cancellationToken)
+        RestoreTable table, ISnapshotFileSet files, Action reauthorize, Func<PrefilledTableSpec, PrefilledTableSpec> customize,
+        CancellationToken cancellationToken)
     {
         (string name, bool replaces, SnapshotManifest manifest) = (table.Name, table.Replace, files.Manifest);
         breaks.ThrowIfClockIsWrong(table.BumpRevision);
-        long number = await hidden.CreateAsync(PlanAsync, takesOver: null, cancellationToken);
+        long incarnation = await hidden.CreateAsync(PlanAsync, preemptedName: null, cancellationToken);
         if (!table.DryRun)
-            LogRestored(name, CatalogueKeys.GroupOf(number), manifest.Applied.Revision);
-        return number;
+            LogRestored(name, CatalogueKeys.ToGroupId(incarnation), manifest.Applied.Revision);
+        return incarnation;
 
-        async Task<NewTable?> PlanAsync()
+        async Task<PrefilledTableSpec?> PlanAsync()
         {
             if (!replaces && catalogue.Find(name) is not null)
-                throw Exists(name).ToException();
+                throw AlreadyExistsError(name).ToException();
             if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
                 return null;
-            long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
-            Decision? backup = null;
-            return amend(new NewTable(
-                name, first, Import: null,
+            long firstRevision =
+                breaks.GetBreakRevision(Math.Max(manifest.Applied.Revision, HighestKnownRevision(name)), table.BumpRevision);
+            Decision? backupDecision = null;
+            return customize(new PrefilledTableSpec(
+                name, firstRevision, Import: null,
                 async (restore, group) =>
                 {
                     await hidden.InstallFilesAsync(group, files, cancellationToken);
                     reauthorize();
                     using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
-                        backup = view.ReadDecision();
+                        backupDecision = view.ReadDecision();
                     if (!table.DryRun)
                         await BreakHistoryAsync(restore, group, cancellationToken);
                 },
-                async present => present is not null && !replaces
-                    ? Exists(name)
-                    : await staged.ObjectAsync(present, backup, cancellationToken)
-                        ?? (KnownRevision(name) >= first ? HiddenTables.IsNewer : null),
+                async existing => existing is not null && !replaces
+                    ? AlreadyExistsError(name)
+                    : await staged.CheckRestoreAsync(existing, backupDecision, cancellationToken)
+                        ?? (HighestKnownRevision(name) >= firstRevision ? PrefilledTableCreator.ConcurrentChangeError : null),
                 table.DryRun));
         }
     }
 
     /// <summary>The highest revision that any current or former table with this name has reached, as far as this node knows.</summary>
-    public long KnownRevision(string name) => Math.Max(
-        Math.Max(catalogue.FormerRevision(name) ?? 0, catalogue.Find(name)?.First ?? 0),
+    public long HighestKnownRevision(string name) => Math.Max(
+        Math.Max(catalogue.FindDeletedTableRevision(name) ?? 0, catalogue.Find(name)?.FirstRevision ?? 0),
         served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);
 
-    private async Task BreakHistoryAsync(CatalogueRestore restore, ITableGroup group, CancellationToken cancellationToken)
+    private async Task BreakHistoryAsync(PendingRestore restore, ITableGroup group, CancellationToken cancellationToken)
     {
-        Incarnation incarnation = new(catalogue.History, restore.Number);
-        if (group.Reader.Staging.IsRing)
+        Incarnation incarnation = new(catalogue.HistoryId, restore.IncarnationNumber);
+        if (group.Reader.Staging.IsRingCopy)
         {
             using StagedView ring = new(group.Reader, incarnation);
             ReleaseCommand unstage = RingCommands.Unstage(ring);
-            await HiddenTables.ReachAsync(
+            await PrefilledTableCreator.ProposeUntilRevisionAsync(
                 group, unstage.Revision, () => group.ProposeAsync(unstage, cancellationToken).AsTask(), cancellationToken);
         }
 
-        BreakCommand jump = new(restore.First, default, incarnation) { After = group.Reader.Break.Revision };
-        await HiddenTables.ReachAsync(
-            group, restore.First, () => breaks.ProposeAsync(restore.Name, group, jump, cancellationToken), cancellationToken);
+        BreakCommand breakCommand =
+            new(restore.FirstRevision, default, incarnation) { PreviousBreakRevision = group.Reader.Break.Revision };
+        await PrefilledTableCreator.ProposeUntilRevisionAsync(
+            group, restore.FirstRevision, () => breaks.ProposeAsync(restore.Name, group, breakCommand, cancellationToken),
+            cancellationToken);
     }
 
     [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was restored from a copy at revision {Revision}")]
     private partial void LogRestored(string table, long groupId, long revision);
 
-    /// <summary>The files of a backup, which the client sends on request.</summary>
-    private sealed record ClientFiles(SnapshotManifest Manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> Read)
-        : ITableFiles
+    private sealed record ClientBackupFiles(
+        SnapshotManifest Manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> ReadChunk)
+        : ISnapshotFileSet
     {
         public Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken) =>
-            Read(file, offset, count, cancellationToken);
+            ReadChunk(file, offset, count, cancellationToken);
 
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }

@@ -16,49 +16,54 @@ namespace Regatta.Server.Operations.Health;
 /// was skipped. Thread-safe.
 /// </summary>
 internal sealed class HealthCheck(
-    Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served,
-    SiteLeadership leadership, NodeProgress progress, RingAlias alias)
+    Authorizer access, SiteWideHealthCheck check, SiteHealthQueries reports, HealthReportCache latest, NodeStatusHandler status,
+    ServedTables served, SiteLeadership leadership, NodeStallDetector progress, RingAlias alias)
 {
     /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
     public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
     {
         access.AuthorizeListing(call);
         served.ThrowIfClosed();
-        bool seesAll = access.Allows(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
-        TimeSpan began = latest.Now;
-        Task<CheckedSite> checking = check.RunAsync(withDetails: seesAll, call.Cancellation);
-        await Task.WhenAll(checking, reports.FetchAsync(call.Cancellation));
-        CheckedSite site = await checking;
+        bool canReadAll = access.Allows(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
+        TimeSpan startedAt = latest.Uptime;
+        Task<SiteCheckResult> checkTask = check.RunAsync(withDetails: canReadAll, call.Cancellation);
+        await Task.WhenAll(checkTask, reports.FetchAsync(call.Cancellation));
+        SiteCheckResult site = await checkTask;
 
-        SiteReport own = LatestReports.WithAge(site.Report, latest.Now - began);
-        IEnumerable<HealthFinding> revocations = seesAll
-            ? Findings.Of(Kind.Access, status.PendingRevocations())
-            : [Findings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
-        SitesResponse known = reports.Local();
-        IEnumerable<HealthFinding> clones = CloneDetector.FindingsIn(known.Sites[0])
-            .ExceptBy(site.Report.Findings.Select(static one => one.Message), static one => one.Message);
-        own.Findings.Clear();
-        own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations).Concat(clones)));
+        SiteReport local = HealthReportCache.WithAge(site.Report, latest.Uptime - startedAt);
+        IEnumerable<HealthFinding> revocations = canReadAll
+            ? HealthFindings.Of(Kind.Access, status.RevocationWarnings())
+            : [HealthFindings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
+        SitesResponse fleet = reports.ListCached();
+        IEnumerable<HealthFinding> clones = ClonedNodeDetector.FindingsIn(fleet.Sites[0])
+            .ExceptBy(site.Report.Findings.Select(static finding => finding.Message), static finding => finding.Message);
+        local.Findings.Clear();
+        local.Findings.AddRange(HealthFindings.OrderByUrgency(site.Report.Findings.Concat(revocations).Concat(clones)));
 
-        if (!own.Leads)
-            own.Upstream = known.Sites[0].Upstream;
-        own.StandbyChecks = Diagnosis.IsSilent(known.Sites[0]) ? null : known.Sites[0].StandbyChecks;
-        SitePatterns.ThrowUnlessEachMatches(sites, [.. known.Sites.Select(static one => one.Name)]);
-        HealthResponse health = Diagnosis.Of(own, [.. known.Sites.Skip(1)], sites, known.IsPartial, latest.Now, leadership.SincePromotion);
-        health.Warnings.AddRange(status.ExpiringTokens(seesAll ? null : access.CallerOf(call).Name));
+        if (!local.Leads)
+            local.Upstream = fleet.Sites[0].Upstream;
+        local.StandbyChecks = HealthDiagnosis.IsSilent(fleet.Sites[0]) ? null : fleet.Sites[0].StandbyChecks;
+        SitePatterns.ThrowUnlessEachMatches(sites, [.. fleet.Sites.Select(static report => report.Name)]);
+        HealthResponse health =
+            HealthDiagnosis.Evaluate(local, [.. fleet.Sites.Skip(1)], sites, fleet.IsPartial, latest.Uptime, leadership.TimeSincePromotion);
+        health.Warnings.AddRange(status.TokenExpiryWarnings(canReadAll ? null : access.GetCaller(call).Name));
         health.Nodes.AddRange(site.Nodes);
         health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
-        health.Tables.AddRange(Tables(call, site.Following).OrderBy(static table => table.Name, StringComparer.Ordinal));
+        health.Tables.AddRange(DescribeTables(call, site.ReplicationStatus).OrderBy(static table => table.Name, StringComparer.Ordinal));
         return health;
     }
 
-    /// <summary>Returns a table's <see cref="NodeProgress.LagOf">lag</see>. Null if it is unknown, or the caller is a stranger.</summary>
-    public TimeSpan? LagOf(Call call, string table) =>
-        served.Snapshot.Find(table) is { } found && access.AllowsListing(call) ? progress.LagOf(alias.Serving(found)) : null;
+    /// <summary>
+    /// Returns a table's <see cref="NodeStallDetector.LagOf">lag</see>. Null if it is unknown, or the caller is a stranger.
+    /// </summary>
+    public TimeSpan? GetLag(Call call, string table) =>
+        served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call)
+            ? progress.LagOf(alias.GetReadSource(servedTable))
+            : null;
 
-    private IEnumerable<TableHealth> Tables(Call call, FollowingResponse replication)
+    private IEnumerable<TableHealth> DescribeTables(Call call, FollowingResponse replication)
     {
-        TableSnapshot tables = served.Snapshot;
+        ServedTableSet tables = served.Snapshot;
         ILookup<string, Following> following = replication.Tables.ToLookup(static table => table.Name, static table => table.Following);
         foreach (ServedTable table in tables.Tables)
         {
@@ -66,7 +71,7 @@ internal sealed class HealthCheck(
             {
                 Name = table.Name,
                 Leader = (ulong)table.Group.LeaderNodeId,
-                Fault = table.Group.Fault ?? table.Group.Withheld ?? "",
+                Fault = table.Group.Fault ?? table.Group.UnavailableReason ?? "",
                 Following = following[table.Name].FirstOrDefault(),
             };
             if (access.Allows(call, RequiredAccess.ReadAll(table.Name)))

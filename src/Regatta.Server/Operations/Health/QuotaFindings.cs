@@ -8,7 +8,7 @@ internal static class QuotaFindings
 {
     private const int NearlyFullPercent = 90;
 
-    public static IEnumerable<HealthFinding> Of(TableSizes sizes) => sizes.Uses()
+    public static IEnumerable<HealthFinding> Collect(TableSizeMonitor sizes) => sizes.GetUsage()
         .Where(static quota => 100.0 * quota.UsedBytes / quota.MaxBytes >= NearlyFullPercent)
         .Select(static quota => new HealthFinding
         {

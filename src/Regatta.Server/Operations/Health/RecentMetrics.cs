@@ -6,20 +6,19 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Operations.Health;
 
 /// <summary>Samples a few metrics of this node, so that the web console can draw the last hour without Prometheus. Thread-safe.</summary>
-internal sealed class RecentMetrics(Traffic traffic, SiteReports reports, TimeProvider time, ILogger<RecentMetrics> logger)
+internal sealed class RecentMetrics(TrafficCounters traffic, SiteHealthQueries reports, TimeProvider time, ILogger<RecentMetrics> logger)
 {
-    private readonly MetricSamples _samples = new(traffic, time);
+    private readonly MetricSampler _samples = new(traffic, time);
 
-    /// <summary>Takes samples until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
-        WorkLoop.RunAsync(SampleAsync, MetricSamples.Interval, time, logger, cancellationToken);
+        WorkLoop.RunAsync(SampleAsync, MetricSampler.Interval, time, logger, cancellationToken);
 
     /// <summary>Returns the samples of the last hour. The caller is responsible for authorization.</summary>
     public RecentMetricsResponse Read() => new() { Samples = { _samples.All } };
 
     private Task SampleAsync(CancellationToken cancellationToken)
     {
-        _samples.Add(reports.Local().Sites);
+        _samples.Add(reports.ListCached().Sites);
         return Task.CompletedTask;
     }
 }

@@ -15,26 +15,26 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Operations.Imports;
 
 /// <summary>
-/// Continues and finishes the imports that <see cref="ImportLoads"/> has begun, at the leader site. The table's revision is the only record
-/// of progress, so any node can take the next call, and every call can be repeated. Thread-safe.
+/// Continues and finishes the imports that <see cref="ImportSnapshotLoader"/> has begun, at the leader site. The table's revision is the
+/// only record of progress, so any node can take the next call, and every call can be repeated. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0040.</remarks>
 internal sealed partial class TableImports(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, WriteGate gate,
-    IGroupHost groups, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
+    IGroupHost groups, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
 {
     /// <summary>
     /// The maximum size of a batch of imported changes. This also keeps each revision small enough for one replication message, which
     /// follower sites limit to 64 MiB by default.
     /// </summary>
-    private const int MostBatchBytes = 32 << 20;
+    private const int MaxBatchBytes = 32 << 20;
 
-    private const int MostLeases = 1000;
+    private const int MaxLeasesPerRequest = 1000;
 
-    private static readonly ServerError Elsewhere = ServerError.Precondition(
+    private static readonly ServerError NotLeaderSiteError = ServerError.Precondition(
         "this node cannot import tables, because its site is not the leader site; use a node of the leader site");
 
-    private static readonly ServerError Disabled = ServerError.Precondition(
+    private static readonly ServerError TablesDisabledError = ServerError.Precondition(
         "this node cannot import tables, because its tables.enabled setting is false; set it to true, or use another node");
 
     /// <param name="isAudited">
@@ -45,28 +45,28 @@ internal sealed partial class TableImports(
     {
         if (isAudited)
             access.Authorize(call, RequiredAccess.Admin(name));
-        else if (access.Refusal(call, [RequiredAccess.Admin(name)]) is { } refusal)
+        else if (access.CheckAndAudit(call, [RequiredAccess.Admin(name)]) is { } refusal)
             throw refusal.ToException();
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
-        if (TableName.Problem(name) is { } problem)
+        if (TableName.Validate(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         gate.ThrowIfHoldingWrites();
-        if (!leadership.Leads)
-            throw Elsewhere.ToException();
+        if (!leadership.IsLeaderSite)
+            throw NotLeaderSiteError.ToException();
         if (!options.TablesEnabled)
-            throw Disabled.ToException();
+            throw TablesDisabledError.ToException();
     }
 
     /// <summary>Wraps the source of a stream's requests, so that each is admitted like the first. Rights can end meanwhile.</summary>
-    public Func<CancellationToken, Task<T>> Admitting<T>(Call call, string name, Func<CancellationToken, Task<T>> next) => async token =>
+    public Func<CancellationToken, Task<T>> AdmitEach<T>(Call call, string name, Func<CancellationToken, Task<T>> receive) => async token =>
     {
-        T request = await next(token);
+        T request = await receive(token);
         Admit(call, name, isAudited: false);
         return request;
     };
 
-    public async Task<ImportStatus> StatusAsync(Call call, string name)
+    public async Task<ImportStatus> GetStatusAsync(Call call, string name)
     {
         Admit(call, name, isAudited: false);
         using CallDeadline deadline = deadlines.Start(call);
@@ -77,33 +77,33 @@ internal sealed partial class TableImports(
     /// Applies a batch of imported changes, which can span several requests. Changes nothing if the import has finished, or if the batch
     /// does not directly follow the table's current revision.
     /// </summary>
-    /// <param name="next">Receives the client's next request. Called after each request that has <c>more</c> set.</param>
+    /// <param name="receive">Receives the client's next request. Called after each request that has <c>more</c> set.</param>
     public async Task<ImportStatus> ApplyAsync(
-        Call call, ImportApplyRequest first, Func<CancellationToken, Task<ImportApplyRequest>> next, CancellationToken cancellationToken)
+        Call call, ImportApplyRequest first, Func<CancellationToken, Task<ImportApplyRequest>> receive, CancellationToken cancellationToken)
     {
         Admit(call, first.Table, isAudited: false);
-        next = Admitting(call, first.Table, next);
+        receive = AdmitEach(call, first.Table, receive);
         List<ImportedKey> changes = [.. first.Changes];
         long bytes = first.CalculateSize();
-        for (ImportApplyRequest part = first; part.More && bytes <= MostBatchBytes; bytes += part.CalculateSize())
-            changes.AddRange((part = await next(cancellationToken)).Changes);
-        if (bytes > MostBatchBytes)
+        for (ImportApplyRequest part = first; part.More && bytes <= MaxBatchBytes; bytes += part.CalculateSize())
+            changes.AddRange((part = await receive(cancellationToken)).Changes);
+        if (bytes > MaxBatchBytes)
             throw new ServerException(ErrorKind.OutOfRange,
-                $"a batch of imported changes is larger than {MostBatchBytes >> 20} MiB; send fewer revisions at a time");
+                $"a batch of imported changes is larger than {MaxBatchBytes >> 20} MiB; send fewer revisions at a time");
 
         using CallDeadline deadline = deadlines.Start(call);
         (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
-        ReplicatedBatch batch = ImportedKeys.Batch(table.Incarnation, changes, table.Limits);
+        ReplicatedBatch batch = ImportedKeyConverter.ToBatch(table.Incarnation, changes, table.RequestLimits);
         // Apply the batch only if the import is still running and the table is at exactly the revision that precedes the batch.
-        if (status.FinishedRevision > 0 || status.Revision != batch.Before)
+        if (status.FinishedRevision > 0 || status.Revision != batch.BaseRevision)
             return status;
         // Check for low disk space here. ProposeAsync skips that check for a ReplicatedBatch, because such a batch normally holds changes
         // from the leader site, which a follower site cannot refuse.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
-        ProposalOutcome outcome = await gate.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
+        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
-            throw Failures.Proposal(outcome, deadline);
+            throw RaftErrors.FromProposal(outcome, deadline);
         status.Revision = result.Revision;
         return result.IsApplied ? status : (await FindAsync(first.Table, first.Incarnation, deadline)).Status;
     }
@@ -111,79 +111,80 @@ internal sealed partial class TableImports(
     public async Task<ImportStatus> FinishAsync(Call call, ImportFinishRequest request)
     {
         Admit(call, request.Table, isAudited: true);
-        if (request.Leases.Count > MostLeases)
+        if (request.Leases.Count > MaxLeasesPerRequest)
             throw ServerError.Invalid(
-                $"cannot finish the import: the request has {request.Leases.Count} leases, and the limit is {MostLeases}").ToException();
-        if (request.Leases.FirstOrDefault(static lease => lease.Id == 0 || !ImportedKeys.IsTtl(lease.TtlSeconds)) is { } invalid)
+                $"cannot finish the import: the request has {request.Leases.Count} leases, and the limit is {MaxLeasesPerRequest}")
+                .ToException();
+        if (request.Leases.FirstOrDefault(static lease => lease.Id == 0 || !ImportedKeyConverter.IsValidTtl(lease.TtlSeconds))
+            is { } invalid)
             throw ServerError.Invalid(
                 $"cannot finish the import: lease {invalid.Id:x} with ttl_seconds {invalid.TtlSeconds} is invalid; "
-                + $"a lease needs a non-zero id, and ttl_seconds from 1 to {LeaseOperations.LongestTtl}").ToException();
+                + $"a lease needs a non-zero id, and ttl_seconds from 1 to {LeaseOperations.MaxTtlSeconds}").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         (CatalogueTable entry, ServedTable table, ImportStatus status) = await FindAsync(request.Table, request.Incarnation, deadline);
         if (status.FinishedRevision > 0)
             return status;
         if (status.Revision != request.Revision)
-            throw Changed(
+            throw ConflictError(
                 $"is at revision {status.Revision}, not the expected {request.Revision}; stop other imports of this table, then try again");
-        await GrantAsync(table, request.Leases, deadline);
+        await GrantLeasesAsync(table, request.Leases, deadline);
         if (request.More)
             return status;
         ProposalOutcome outcome = await catalogue.FinishImportAsync(entry, request.Revision, deadline.Token);
         if (outcome.Result is not TxnResult finished)
-            throw Failures.Proposal(outcome, deadline);
+            throw RaftErrors.FromProposal(outcome, deadline);
         if (!finished.Succeeded)
-            throw Changed("was replaced, or another client finished the import first; try again to find out which");
+            throw ConflictError("was replaced, or another client finished the import first; try again to find out which");
         LogFinished(table.Name, request.Revision);
         status.FinishedRevision = request.Revision;
         return status;
 
-        ServerException Changed(string how) => new(ErrorKind.Aborted, $"cannot finish the import: table '{table.Name}' {how}");
+        ServerException ConflictError(string detail) => new(ErrorKind.Aborted, $"cannot finish the import: table '{table.Name}' {detail}");
     }
 
-    /// <summary>Waits until this node has opened the given table and applied all its committed entries.</summary>
     public async Task<ServedTable> OpenAsync(CatalogueTable entry, CallDeadline deadline)
     {
-        await reconciler.WaitAsync(entry.Written, deadline.Token);
-        ServedTable table = served.GetOpen(ByteString.CopyFromUtf8(entry.Name));
-        if (table.Incarnation.Number != entry.Number)
+        await reconciler.WaitAsync(entry.ModRevision, deadline.Token);
+        ServedTable table = served.GetEvenIfSyncing(ByteString.CopyFromUtf8(entry.Name));
+        if (table.Incarnation.Number != entry.IncarnationNumber)
             throw ServerError.TableClosed.ToException();
-        await table.WaitForArrivalAsync(time, deadline.Token);
+        await table.WaitForInitialSyncAsync(time, deadline.Token);
         await table.Group.BarrierBeforeWriteAsync(deadline);
         return table;
     }
 
     /// <summary>Grants the leases that the table does not have yet, and verifies that the existing ones have the expected TTL.</summary>
-    private static async Task GrantAsync(ServedTable table, IReadOnlyList<LeaseInfo> leases, CallDeadline deadline)
+    private static async Task GrantLeasesAsync(ServedTable table, IReadOnlyList<LeaseInfo> leases, CallDeadline deadline)
     {
-        Dictionary<long, long> known =
+        Dictionary<long, long> ttlById =
             table.Group.Reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id, static lease => lease.Ttl);
-        if (leases.FirstOrDefault(lease => known.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } other)
+        if (leases.FirstOrDefault(lease => ttlById.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } mismatch)
         {
             throw ServerError.Precondition(
-                $"cannot finish the import: lease {other.Id:x} has a TTL of {known[other.Id]} seconds in the imported table, "
-                + $"but {other.TtlSeconds} in etcd; restart the import with `regatta migrate start --restart`").ToException();
+                $"cannot finish the import: lease {mismatch.Id:x} has a TTL of {ttlById[mismatch.Id]} seconds in the imported table, "
+                + $"but {mismatch.TtlSeconds} in etcd; restart the import with `regatta migrate start --restart`").ToException();
         }
 
-        foreach (ProposalOutcome outcome in await Task.WhenAll(leases.Where(lease => !known.ContainsKey(lease.Id)).Select(
+        foreach (ProposalOutcome outcome in await Task.WhenAll(leases.Where(lease => !ttlById.ContainsKey(lease.Id)).Select(
             lease => table.Group.ProposeAsync(new GrantLeaseCommand(lease.Id, lease.TtlSeconds), deadline.Token).AsTask())))
         {
             // Accept LeaseExists: an earlier call whose outcome was unknown might have granted the lease in the meantime.
             if (outcome.Result is not (AcceptedResult or TxnRefusedResult { Reason: TxnRefusal.LeaseExists }))
-                throw Failures.Proposal(outcome, deadline);
+                throw RaftErrors.FromProposal(outcome, deadline);
         }
     }
 
     /// <exception cref="ServerException">The table was deleted or replaced during the import, or the import cannot continue.</exception>
-    private async Task<Found> FindAsync(string name, long incarnation, CallDeadline deadline) => await FindAsync(name, deadline) switch
-    {
-        { Status.Obstacle: { Length: > 0 } obstacle } => throw ServerError.Precondition(obstacle).ToException(),
-        { Entry.Import: not null } found when found.Entry.Number == incarnation => found,
-        _ => throw ServerError.Precondition(
-            $"table '{name}' was deleted or replaced during its import; to import it again, run `regatta migrate start`").ToException(),
-    };
+    private async Task<ImportedTable> FindAsync(string name, long incarnation, CallDeadline deadline) =>
+        await FindAsync(name, deadline) switch
+        {
+            { Status.Obstacle: { Length: > 0 } error } => throw ServerError.Precondition(error).ToException(),
+            { Entry.Import: not null } import when import.Entry.IncarnationNumber == incarnation => import,
+            _ => throw ServerError.Precondition(
+                $"table '{name}' was deleted or replaced during its import; to import it again, run `regatta migrate start`").ToException(),
+        };
 
-    /// <returns>Null if the table does not exist.</returns>
-    private async Task<Found?> FindAsync(string name, CallDeadline deadline)
+    private async Task<ImportedTable?> FindAsync(string name, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) is not { } entry)
@@ -192,20 +193,20 @@ internal sealed partial class TableImports(
         ITableReader reader = table.Group.Reader;
         // Read the revision first, and then confirm that the import has not ended in the meantime. Once it ends, clients can write, so the
         // revision could be that of a client's write rather than an imported one.
-        ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
+        ImportStatus status =
+            new() { Incarnation = entry.IncarnationNumber, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)
             throw ServerError.Unavailable($"table '{name}' changed while its import status was being read; try again").ToException();
         status.FinishedRevision = entry.Import?.Finished ?? 0;
-        if (entry.IsImporting && (reader.Break != default || !leadership.IsNew(table)))
+        if (entry.IsImporting && (reader.Break != default || !leadership.IsNewInEpoch(table)))
             status.Obstacle =
                 $"after a promotion or a recovery, the revisions of table '{name}' no longer match the source: restart the import";
-        return new Found(entry, table, status);
+        return new ImportedTable(entry, table, status);
     }
 
     [LoggerMessage(LogLevel.Information, "Import of table {Table} finished at revision {Revision}; clients can write")]
     private partial void LogFinished(string table, long revision);
 
-    /// <summary>A table as the catalogue lists it and as this node serves it, with the status of its import.</summary>
-    private sealed record Found(CatalogueTable Entry, ServedTable Table, ImportStatus Status);
+    private sealed record ImportedTable(CatalogueTable Entry, ServedTable Table, ImportStatus Status);
 }

@@ -23,74 +23,76 @@ namespace Regatta.Server.Operations.Imports;
 /// </summary>
 /// <remarks>See docs/design/decisions/0089.</remarks>
 internal sealed class TableReplacements(
-    TableImports imports, TableRestores restores, StagedRestores staged, TableCatalogue catalogue, IGroupHost groups, HistoryBreaks breaks,
-    QuotaCheck quotas, ReadScheduler scheduler, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
+    TableImports imports, TableRestores restores, StagedTableRestoreGuard staged, TableCatalogue catalogue, IGroupHost groups,
+    HistoryBreakProposer breaks, QuotaCheck quotas, ReadScheduler scheduler, CallDeadlinePool deadlines, ServerOptions options,
+    TimeProvider time)
 {
     /// <summary>Each build holds the index and filter of one file in memory.</summary>
-    private const int MaxBuilds = 4;
+    private const int MaxConcurrentBuilds = 4;
 
-    private int _builds;
+    private int _activeBuildCount;
 
     /// <param name="accept">Tells the client to send its records. Not called if the first request is also the last.</param>
-    /// <param name="next">Receives the client's next request.</param>
+    /// <param name="receive">Receives the client's next request.</param>
     /// <exception cref="ServerException">In the same cases as for <see cref="TableRestores.RestoreAsync"/>.</exception>
     /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
     public async Task<ReplaceResponse> ReplaceAsync(
-        Call call, ReplaceRequest first, Func<ReplaceResponse, Task> accept, Func<CancellationToken, Task<ReplaceRequest>> next,
+        Call call, ReplaceRequest first, Func<ReplaceResponse, Task> accept, Func<CancellationToken, Task<ReplaceRequest>> receive,
         CancellationToken cancellationToken)
     {
         ReplaceTable table = first.Table;
         CatalogueTable? old = await AdmitAsync(call, table, cancellationToken);
-        MissingKeys? missing = old is null || table.MaxDeletePercent >= 100 ? null : await StartComparisonAsync(call, old);
+        MissingKeyCounter? missing = old is null || table.MaxDeletePercent >= 100 ? null : await StartComparisonAsync(call, old);
         Limits limits = options.LimitsOf(table.Name);
-        ReplacementRecords records = new(limits, breaks.Above(restores.KnownRevision(table.Name), bump: 0));
-        ReplaceResponse reply = new() { Incarnation = old?.Number ?? 0, MaxKeyBytes = limits.KeyBytes, MaxValueBytes = limits.ValueBytes };
-        next = imports.Admitting(call, table.Name, next);
+        ReplacementRecordValidator records = new(limits, breaks.GetBreakRevision(restores.HighestKnownRevision(table.Name), bump: 0));
+        ReplaceResponse reply =
+            new() { Incarnation = old?.IncarnationNumber ?? 0, MaxKeyBytes = limits.MaxKeyBytes, MaxValueBytes = limits.MaxValueBytes };
+        receive = imports.AdmitEach(call, table.Name, receive);
         if (table.DryRun)
         {
-            await PagesAsync(cancellationToken).LastAsync(cancellationToken);
+            await ReadPagesAsync(cancellationToken).LastAsync(cancellationToken);
         }
         else
         {
-            await using ITableFiles files = await BuildAsync(records.Revision, PagesAsync(cancellationToken), cancellationToken);
+            await using ISnapshotFileSet files = await BuildAsync(records.Revision, ReadPagesAsync(cancellationToken), cancellationToken);
             (reply.Incarnation, reply.Revision) = await InstallAsync(call, table.Name, old, records, files, cancellationToken);
         }
 
         reply.Records = records.Count;
         if (old is null || missing is not null)
-            reply.Deleted = missing?.Count ?? 0;
+            reply.Deleted = missing?.MissingCount ?? 0;
         return reply;
 
-        async IAsyncEnumerable<IReadOnlyList<LoadedRecord>> PagesAsync([EnumeratorCancellation] CancellationToken token)
+        async IAsyncEnumerable<IReadOnlyList<ImportedRecord>> ReadPagesAsync([EnumeratorCancellation] CancellationToken token)
         {
             if (!first.Last)
                 await accept(reply.Clone());
-            for (ReplaceRequest request = first; ; request = await next(token))
+            for (ReplaceRequest request = first; ; request = await receive(token))
             {
                 long bytesBefore = records.Bytes;
-                List<LoadedRecord> page = records.Add(request);
+                List<ImportedRecord> page = records.Add(request);
                 ThrowIfOutdated(table.Name, old, catalogue.Find(table.Name), records);
                 if (missing is not null)
                     await missing.CompareAsync(page, request.Last, token);
                 // Wait for the caller's write rate. A refusal would discard the whole upload.
-                while (!table.DryRun && page.Count > 0 && quotas.TakeRate(call, records.Bytes - bytesBefore) is { Ticks: > 0 } wait)
+                while (!table.DryRun && page.Count > 0 && quotas.ChargeRate(call, records.Bytes - bytesBefore) is { Ticks: > 0 } wait)
                     await Task.Delay(wait, time, token);
                 yield return page;
                 if (request.Last)
                     break;
             }
 
-            if (missing is not null && missing.Count * 100 > missing.Total * table.MaxDeletePercent)
-                throw TooManyDeletes(table, missing);
+            if (missing is not null && missing.MissingCount * 100 > missing.TotalCount * table.MaxDeletePercent)
+                throw TooManyDeletesError(table, missing);
         }
     }
 
     /// <returns>The table to replace, or null if there is none.</returns>
     private async Task<CatalogueTable?> AdmitAsync(Call call, ReplaceTable table, CancellationToken cancellationToken)
     {
-        call.AuditDetail = table.DryRun ? "dry run" : call.Message is { Length: > 0 } message ? $"message: {message}" : null;
-        if (StagedName.IsCompanion(table.Name) && TableName.Problem(StagedName.TableOf(table.Name)) is null)
-            throw Staged(StagedName.TableOf(table.Name));
+        call.AuditDetail = table.DryRun ? "dry run" : call.CommitMessage is { Length: > 0 } message ? $"message: {message}" : null;
+        if (StagedTableNames.IsDraftOrRing(table.Name) && TableName.Validate(StagedTableNames.TableOf(table.Name)) is null)
+            throw StagedError(StagedTableNames.TableOf(table.Name));
         imports.Admit(call, table.Name, isAudited: true);
         breaks.ThrowIfClockIsWrong(bump: 0);
         if (groups.DiskShortage is { } shortage)
@@ -98,60 +100,62 @@ internal sealed class TableReplacements(
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         CatalogueTable? old = catalogue.Find(table.Name);
-        if (table.HasIncarnation && table.Incarnation != (old?.Number ?? 0))
-            throw Replaced(table.Name);
+        if (table.HasIncarnation && table.Incarnation != (old?.IncarnationNumber ?? 0))
+            throw ReplacedError(table.Name);
         await ThrowIfReadOnlyAsync(old, cancellationToken);
         return old;
     }
 
-    private async Task<MissingKeys> StartComparisonAsync(Call call, CatalogueTable old)
+    private async Task<MissingKeyCounter> StartComparisonAsync(Call call, CatalogueTable old)
     {
         using CallDeadline deadline = deadlines.Start(call);
         try
         {
-            return new MissingKeys((await imports.OpenAsync(old, deadline)).Group.Reader, scheduler);
+            return new MissingKeyCounter((await imports.OpenAsync(old, deadline)).Group.Reader, scheduler);
         }
         catch (OperationCanceledException)
         {
-            throw Failures.GivenUp(deadline);
+            throw RaftErrors.ExpiredBeforeWrite(deadline);
         }
     }
 
-    private async Task<ITableFiles> BuildAsync(
-        long revision, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages, CancellationToken cancellationToken)
+    private async Task<ISnapshotFileSet> BuildAsync(
+        long revision, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages, CancellationToken cancellationToken)
     {
         try
         {
-            return Interlocked.Increment(ref _builds) <= MaxBuilds
-                ? await groups.BuildAsync(catalogue.Incarnation, revision, epoch: default, pages, cancellationToken)
-                : throw new ServerException(ErrorKind.Overloaded, $"this node is replacing {MaxBuilds} tables already; wait for one");
+            return Interlocked.Increment(ref _activeBuildCount) <= MaxConcurrentBuilds
+                ? await groups.BuildSnapshotAsync(catalogue.Incarnation, revision, epoch: default, pages, cancellationToken)
+                : throw new ServerException(
+                    ErrorKind.Overloaded, $"this node is replacing {MaxConcurrentBuilds} tables already; wait for one");
         }
         finally
         {
-            Interlocked.Decrement(ref _builds);
+            Interlocked.Decrement(ref _activeBuildCount);
         }
     }
 
     private async Task<(long Incarnation, long Revision)> InstallAsync(
-        Call call, string name, CatalogueTable? old, ReplacementRecords records, ITableFiles files, CancellationToken cancellationToken)
+        Call call, string name, CatalogueTable? old, ReplacementRecordValidator records, ISnapshotFileSet files,
+        CancellationToken cancellationToken)
     {
         long revision = 0;
         await ThrowIfReadOnlyAsync(catalogue.Find(name), cancellationToken);
         long incarnation = await restores.InstallAsync(
-            new RestoreTable { Name = name, Replace = true }, files, () => imports.Admit(call, name, isAudited: false), Amend,
+            new RestoreTable { Name = name, Replace = true }, files, () => imports.Admit(call, name, isAudited: false), Customize,
             cancellationToken);
         return (incarnation, revision);
 
-        NewTable Amend(NewTable plan)
+        PrefilledTableSpec Customize(PrefilledTableSpec plan)
         {
-            revision = plan.First;
+            revision = plan.FirstRevision;
             return plan with
             {
-                ObjectAsync = async present =>
+                ValidateAsync = async current =>
                 {
-                    await ThrowIfReadOnlyAsync(present, cancellationToken);
-                    ThrowIfOutdated(name, old, present, records);
-                    return await plan.ObjectAsync(present);
+                    await ThrowIfReadOnlyAsync(current, cancellationToken);
+                    ThrowIfOutdated(name, old, current, records);
+                    return await plan.ValidateAsync(current);
                 },
             };
         }
@@ -163,32 +167,33 @@ internal sealed class TableReplacements(
             throw ServerError.Precondition(
                 $"cannot replace table '{table.Name}', because its migration is not finished; run `regatta migrate finish`").ToException();
         if (await staged.FindDecisionAsync(table, cancellationToken) is { } decision)
-            throw Staged(decision.Table);
+            throw StagedError(decision.Table);
     }
 
     /// <summary>The checks that run for each page, and again before the switch.</summary>
-    private void ThrowIfOutdated(string name, CatalogueTable? old, CatalogueTable? present, ReplacementRecords records)
+    private void ThrowIfOutdated(string name, CatalogueTable? old, CatalogueTable? current, ReplacementRecordValidator records)
     {
-        if (present?.Number != old?.Number)
-            throw Replaced(name);
+        if (current?.IncarnationNumber != old?.IncarnationNumber)
+            throw ReplacedError(name);
         // Otherwise a compare with the mod revision of an old value could match a new one.
-        if (restores.KnownRevision(name) >= records.Revision)
-            throw Aborted($"writes or a recovery have moved table '{name}' past the revision that was chosen for the new keys");
+        if (restores.HighestKnownRevision(name) >= records.Revision)
+            throw AbortedError($"writes or a recovery have moved table '{name}' past the revision that was chosen for the new keys");
         quotas.ThrowIfTooLarge(name, records.Bytes);
     }
 
-    private static ServerException Replaced(string name) => Aborted($"another request has created, replaced or deleted table '{name}'");
+    private static ServerException ReplacedError(string name) =>
+        AbortedError($"another request has created, replaced or deleted table '{name}'");
 
-    private static ServerException Aborted(string cause) =>
+    private static ServerException AbortedError(string cause) =>
         new(ErrorKind.Aborted, $"{cause}, so nothing was replaced; check the table, then try again", WriteOutcome.NotApplied);
 
-    private static ServerException Staged(string name) => new(
+    private static ServerException StagedError(string name) => new(
         ErrorKind.TableStaged,
-        $"a table that uses staged releases cannot be replaced, nor can its draft; import into '{StagedName.DraftOf(name)}' without "
+        $"a table that uses staged releases cannot be replaced, nor can its draft; import into '{StagedTableNames.DraftOf(name)}' without "
             + $"--replace, then run `regatta release start {name}`");
 
-    private static ServerException TooManyDeletes(ReplaceTable table, MissingKeys missing) => ServerError.Precondition(
-        $"the input lacks {missing.Count} of the {missing.Total} keys of table '{table.Name}', which is more than "
+    private static ServerException TooManyDeletesError(ReplaceTable table, MissingKeyCounter missing) => ServerError.Precondition(
+        $"the input lacks {missing.MissingCount} of the {missing.TotalCount} keys of table '{table.Name}', which is more than "
             + $"{table.MaxDeletePercent} %; nothing was changed. Check that the input is complete; if it is, "
-            + $"add --max-delete-percent {((missing.Count * 100) + missing.Total - 1) / missing.Total}").ToException();
+            + $"add --max-delete-percent {((missing.MissingCount * 100) + missing.TotalCount - 1) / missing.TotalCount}").ToException();
 }

@@ -20,9 +20,8 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
 {
     private const string Prefix = "purge/";
 
-    /// <summary>The catalogue revision at which this purge order was written.</summary>
     [JsonIgnore]
-    public long Written { get; init; }
+    public long ModRevision { get; init; }
 
     /// <summary>Reads all purge orders from the catalogue, oldest first.</summary>
     public static PurgeOrder[] ReadAll(ITableView catalogue)
@@ -32,27 +31,27 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
         while (cursor.MoveNext())
         {
             PurgeOrder stored = JsonSerializer.Deserialize(cursor.Value, PurgeJson.Default.PurgeOrder)!;
-            orders.Add(stored with { Written = cursor.Header.ModRevision });
+            orders.Add(stored with { ModRevision = cursor.Header.ModRevision });
         }
 
-        return [.. orders.OrderBy(static order => order.Written)];
+        return [.. orders.OrderBy(static order => order.ModRevision)];
     }
 
     /// <summary>Whether the name refers to the purged table, its draft or one of its ring tables.</summary>
-    public bool Concerns(string name) => name == Table || StagedName.TableOf(name) == Table;
+    public bool AppliesTo(string name) => name == Table || StagedTableNames.TableOf(name) == Table;
 
     /// <summary>
-    /// Builds a compare-and-swap transaction that replaces the table's previous purge request, <paramref name="former"/>, with this one.
+    /// Builds a compare-and-swap transaction that replaces the table's previous purge request, <paramref name="previous"/>, with this one.
     /// </summary>
-    public TxnCommand Replacing(PurgeOrder? former)
+    public TxnCommand ToReplaceTxn(PurgeOrder? previous)
     {
         byte[] key = Encoding.UTF8.GetBytes(Prefix + Table);
         byte[] value = JsonSerializer.SerializeToUtf8Bytes(this, PurgeJson.Default.PurgeOrder);
-        return new TxnCommand([TableCatalogue.Same(key, former?.Written ?? 0)], [new TxnOp.Put(key, value, WantPrevious: false)], []);
+        return new TxnCommand(
+            [TableCatalogue.ModRevisionEquals(key, previous?.ModRevision ?? 0)], [new TxnOp.Put(key, value, WantPrevious: false)], []);
     }
 }
 
-/// <summary>The generated JSON serializer for purge orders.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
 [JsonSerializable(typeof(PurgeOrder))]
 internal sealed partial class PurgeJson : JsonSerializerContext;

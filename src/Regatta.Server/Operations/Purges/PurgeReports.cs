@@ -11,26 +11,30 @@ namespace Regatta.Server.Operations.Purges;
 internal static class PurgeReports
 {
     /// <summary>Merges the nodes' purge reports into one report for the site.</summary>
-    /// <param name="own">This node's report. If null, the result is null too.</param>
+    /// <param name="local">This node's report. If null, the result is null too.</param>
     /// <param name="nodes">All nodes of the site with their reports. The report is null if the node did not provide one.</param>
-    public static PurgeReport? OfSite(PurgeReport? own, IEnumerable<(long Id, PurgeReport? Report)> nodes) => own is null ? null : new()
-    {
-        Order = own.Order,
-        Remnants =
+    public static PurgeReport? MergeNodes(PurgeReport? local, IEnumerable<(long Id, PurgeReport? Report)> nodes) =>
+        local is null ? null : new()
         {
-            nodes.SelectMany(node => node.Report is { } report && report.Order == own.Order
-                ? report.Remnants
-                : [new Remnant { NodeId = (ulong)node.Id, What = "the node has not confirmed the purge" }]),
-        },
-    };
+            Order = local.Order,
+            Remnants =
+            {
+                nodes.SelectMany(node => node.Report is { } report && report.Order == local.Order
+                    ? report.Remnants
+                    : [new Remnant { NodeId = (ulong)node.Id, What = "the node has not confirmed the purge" }]),
+            },
+        };
 
     /// <summary>Lists the places at a site that might still hold a table's purged history.</summary>
-    /// <param name="order">The id of the most recent purge request across all tables.</param>
-    public static IEnumerable<Remnant> RemnantsAt(SiteReport site, string table, ByteString order)
+    /// <param name="orderId">The id of the most recent purge request across all tables.</param>
+    public static IEnumerable<Remnant> RemnantsAt(SiteReport site, string table, ByteString orderId)
     {
-        if (site.Purges is not { } report || report.Order != order)
-            return [new() { What = $"the site has not confirmed the purge{(Diagnosis.IsSilent(site) ? ": it is down or cut off" : "")}" }];
-        return report.Remnants.Where(one => one.Table.Length == 0 || one.Table == table)
-            .Select(one => new Remnant(one) { IsInProgress = one.IsInProgress && !Diagnosis.IsSilent(site) });
+        if (site.Purges is not { } report || report.Order != orderId)
+            return
+            [
+                new() { What = $"the site has not confirmed the purge{(HealthDiagnosis.IsSilent(site) ? ": it is down or cut off" : "")}" },
+            ];
+        return report.Remnants.Where(remnant => remnant.Table.Length == 0 || remnant.Table == table)
+            .Select(remnant => new Remnant(remnant) { IsInProgress = remnant.IsInProgress && !HealthDiagnosis.IsSilent(site) });
     }
 }

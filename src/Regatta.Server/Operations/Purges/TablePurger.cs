@@ -15,7 +15,7 @@ internal sealed partial class TablePurger(
     IGroupHost host, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler, SiteLeadership leadership,
     TimeProvider time, ILogger<TablePurger> logger)
 {
-    private const string Running = "the purge has not finished";
+    private const string UnfinishedMessage = "the purge has not finished";
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
@@ -24,71 +24,70 @@ internal sealed partial class TablePurger(
     private static readonly TimeSpan RecheckInterval = TimeSpan.FromSeconds(5);
 
     /// <summary>The reason why the last pass could not purge a table, keyed by Raft group id.</summary>
-    private volatile Dictionary<long, string> _obstacles = [];
+    private volatile Dictionary<long, string> _errorsByGroup = [];
 
     /// <summary>The timestamp at which the running attempt to purge a table began, or null if there is none.</summary>
-    private volatile StrongBox<long>? _attempt;
+    private volatile StrongBox<long>? _attemptStartedAt;
 
     /// <summary>Whether a table is being rewritten. The short attempts that meet an obstacle do not count.</summary>
-    public bool IsRewriting => _attempt is { } began && time.GetElapsedTime(began.Value) > RecheckInterval;
+    public bool IsRewriting => _attemptStartedAt is { } startedAt && time.GetElapsedTime(startedAt.Value) > RecheckInterval;
 
-    /// <summary>Runs purge passes until cancelled.</summary>
-    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [reconciler.Passed], time, logger, stopping);
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RunOnceAsync, [reconciler.Reconciled], time, logger, stopping);
 
     /// <summary>
     /// Returns the reasons why this node's tables or Raft log might still hold the data to be purged. Empty if the purge is complete here.
     /// </summary>
-    public IEnumerable<string> Unfinished(PurgeOrder order, CatalogueState state)
+    public IEnumerable<string> GetUnfinishedReasons(PurgeOrder order, CatalogueState state)
     {
-        foreach (long groupId in state.Dropped.Where(id => !host.Purges.IsGone(id)).Order())
+        foreach (long groupId in state.DeletedGroupIds.Where(id => !host.Purges.IsPurged(id)).Order())
         {
-            if (catalogue.FindTombstone(groupId)?.Table.FinalName is { } name && order.Concerns(name))
-                yield return $"deleted table '{name}': {_obstacles.GetValueOrDefault(groupId, Running)}";
+            if (catalogue.FindTombstone(groupId)?.Table.FinalName is { } name && order.AppliesTo(name))
+                yield return $"deleted table '{name}': {_errorsByGroup.GetValueOrDefault(groupId, UnfinishedMessage)}";
         }
 
-        if (!state.Tables.Any(table => table.Number == order.Incarnation))
+        if (!state.Tables.Any(table => table.IncarnationNumber == order.Incarnation))
             yield break;
-        TableSnapshot tables = served.Snapshot;
-        ServedTable? excluded = tables.Excluded.FirstOrDefault(table => table.Incarnation.Number == order.Incarnation);
-        if ((excluded ?? tables.Find(order.Incarnation)) is not { Group.GroupId: var group } found)
+        ServedTableSet tables = served.Snapshot;
+        ServedTable? excluded = tables.ExcludedByPlacement.FirstOrDefault(table => table.Incarnation.Number == order.Incarnation);
+        if ((excluded ?? tables.Find(order.Incarnation)) is not { Group.GroupId: var group } target)
             yield return "the table is not open; see `regatta status`";
         else if (excluded is not null || order.Through > 0)
         {
             // List the table's inactive copies on disk before checking the live copy. In the opposite order, a snapshot that became the
             // live copy between the two checks would be missed.
-            string[] others = [.. host.Purges.OtherStates(group)];
+            string[] inactiveCopies = [.. host.Purges.ListExtraCopies(group)];
             long through = excluded is null ? order.Through : 0;
-            if (Objection(found, through) is { } objection)
-                yield return objection;
-            else if (!IsPurged(found, through))
-                yield return _obstacles.GetValueOrDefault(group, Running);
-            else if (others.Length > 0)
-                yield return $"former state or snapshot in {string.Join(", ", others)}";
+            if (GetBlockReason(target, through) is { } reason)
+                yield return reason;
+            else if (!IsPurged(target, through))
+                yield return _errorsByGroup.GetValueOrDefault(group, UnfinishedMessage);
+            else if (inactiveCopies.Length > 0)
+                yield return $"former state or snapshot in {string.Join(", ", inactiveCopies)}";
         }
     }
 
-    private async Task<TimeSpan> PassAsync(CancellationToken stopping)
+    private async Task<TimeSpan> RunOnceAsync(CancellationToken stopping)
     {
         PurgeOrder[] orders = catalogue.Read(PurgeOrder.ReadAll);
-        Dictionary<long, string> obstacles = [];
-        foreach ((ServedTable table, long through) in Due(orders, served.Snapshot))
+        Dictionary<long, string> errors = [];
+        foreach ((ServedTable table, long through) in GetTablesToPurge(orders, served.Snapshot))
         {
-            if ((Objection(table, through) ?? await PurgeAsync(table, through, stopping)) is { } obstacle)
-                obstacles[table.Group.GroupId] = obstacle;
+            if ((GetBlockReason(table, through) ?? await PurgeAsync(table, through, stopping)) is { } error)
+                errors[table.Group.GroupId] = error;
         }
 
         // Purge only the Raft groups that the reconciler knows to be deleted. The catalogue can be ahead of it, and list a group as deleted
         // while the reconciler is still opening that group.
-        if (reconciler.Reached > 0 && reconciler.Dropped is var dropped)
+        if (reconciler.ReconciledRevision > 0 && reconciler.DroppedGroups is var dropped)
         {
-            string? obstacle = await host.Purges.PurgeDeletedAsync(dropped.Except(host.OnDisk), stopping);
-            foreach (long groupId in dropped.Where(id => !host.Purges.IsGone(id)))
-                obstacles[groupId] = obstacle ?? "its files are still in use";
+            string? error = await host.Purges.PurgeDeletedAsync(dropped.Except(host.GroupsOnDisk), stopping);
+            foreach (long groupId in dropped.Where(id => !host.Purges.IsPurged(id)))
+                errors[groupId] = error ?? "its files are still in use";
         }
 
-        _obstacles = obstacles;
-        return obstacles.Count > 0 ? RetryDelay
-            : orders.Length > 0 || served.Snapshot.Excluded.Count > 0 ? RecheckInterval
+        _errorsByGroup = errors;
+        return errors.Count > 0 ? RetryDelay
+            : orders.Length > 0 || served.Snapshot.ExcludedByPlacement.Count > 0 ? RecheckInterval
             : Timeout.InfiniteTimeSpan;
     }
 
@@ -96,7 +95,7 @@ internal sealed partial class TablePurger(
     /// Returns the tables to purge, each with the last revision to remove. Tables that this site is not allowed to store are purged too,
     /// and are returned with revision 0.
     /// </summary>
-    private static IEnumerable<(ServedTable Table, long Through)> Due(PurgeOrder[] orders, TableSnapshot tables)
+    private static IEnumerable<(ServedTable Table, long Through)> GetTablesToPurge(PurgeOrder[] orders, ServedTableSet tables)
     {
         foreach (PurgeOrder order in orders)
         {
@@ -104,43 +103,43 @@ internal sealed partial class TablePurger(
                 yield return (table, order.Through);
         }
 
-        foreach (ServedTable table in tables.Excluded)
+        foreach (ServedTable table in tables.ExcludedByPlacement)
         {
             if (table.Group.Reader is { Revision: > 0 } or { IsErased: true } || orders.Any(order => order.Table == table.Name))
                 yield return (table, 0);
         }
     }
 
-    private bool IsPurged(ServedTable table, long through) => host.Purges.PurgedThrough(table.Group.GroupId) >= through;
+    private bool IsPurged(ServedTable table, long through) => host.Purges.GetPurgedRevision(table.Group.GroupId) >= through;
 
     /// <summary>
     /// Returns the reason why the table must not be purged yet, or null. This copy must first be known to match the leader site's, because
     /// in a diverged copy the same revision numbers refer to different writes.
     /// </summary>
-    private string? Objection(ServedTable table, long through) => table.Group.Reader.Revision switch
+    private string? GetBlockReason(ServedTable table, long through) => table.Group.Reader.Revision switch
     {
-        > 0 when !leadership.IsCurrent(table) => "this copy of the table predates the current leader site, "
+        > 0 when !leadership.IsInLatestEpoch(table) => "this copy of the table predates the current leader site, "
             + "and may have surplus writes (writes that the leader site lacks)",
         > 0 when through == 0 => "the site is no longer allowed to have the table, but has not erased it yet",
         var revision when revision < through => $"the table has not reached revision {through}",
-        _ => table.Group.Withheld is null ? null : "this node's copy of the table has not been verified against its Raft leader's",
+        _ => table.Group.UnavailableReason is null ? null : "this node's copy of the table has not been verified against its Raft leader's",
     };
 
     private async Task<string?> PurgeAsync(ServedTable table, long through, CancellationToken stopping)
     {
         if (IsPurged(table, through))
             return null;
-        _attempt = new(time.GetTimestamp());
+        _attemptStartedAt = new(time.GetTimestamp());
         try
         {
-            string? obstacle = await host.Purges.PurgeAsync(table.Group.GroupId, through, stopping);
-            if (obstacle is null && through > 0)
+            string? error = await host.Purges.PurgeAsync(table.Group.GroupId, through, stopping);
+            if (error is null && through > 0)
                 LogPurged(table.Name, through);
-            return obstacle;
+            return error;
         }
         finally
         {
-            _attempt = null;
+            _attemptStartedAt = null;
         }
     }
 

@@ -15,22 +15,22 @@ namespace Regatta.Server.Operations.Repairs;
 /// <summary>Finds good copies of a damaged table outside this site. Thread-safe.</summary>
 /// <param name="backups">Null if this node has no scheduled backups.</param>
 internal sealed class RepairSources(
-    TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSites sites, SiteInventory inventory,
-    IGroupHost groups, TimeProvider time, BackupSchedule? backups = null)
+    TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSiteClient sites, TableRevisionInventory inventory,
+    IGroupHost groups, TimeProvider time, BackupScheduler? backups = null)
 {
     private const string RebuildAdvice = "; if it stays damaged on every node of this site although the upstream is reachable, "
         + "stop all nodes and start them with empty data directories (keep join/)";
 
-    private static readonly TimeSpan GateTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan CatalogueGateTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>Returns null if this site has no upstream that sends files.</summary>
-    public RepairUpstream? UpstreamOf(GroupSpec spec)
+    public RepairUpstream? GetUpstream(GroupSpec spec)
     {
-        string name = spec.GroupId == CatalogueKeys.CatalogueGroup ? LeaderSiteTables.Catalogue : spec.Name;
-        return leadership.Leads || catalogue.FollowsGoRegatta
+        string name = spec.GroupId == CatalogueKeys.CatalogueGroupId ? LeaderSiteTables.CatalogueTableName : spec.Name;
+        return leadership.IsLeaderSite || catalogue.FollowsGoRegatta
             ? null
             : new RepairUpstream(
-                _ => LeaderSiteSnapshots.Calls(sites, name, spec.Incarnation, leadership.Latest),
+                _ => UpstreamSnapshotFetcher.CreateFetchCall(sites, name, spec.Incarnation, leadership.LatestEpoch),
                 (state, token) => ConfirmAsync(name, state, token));
     }
 
@@ -38,25 +38,25 @@ internal sealed class RepairSources(
     /// Returns the end of a sentence that says what an operator can do. At the leader site it names the best copies elsewhere. They may
     /// lack acknowledged writes, so only an operator may use them.
     /// </summary>
-    public async Task<string> AdviseAsync(GroupSpec spec, CancellationToken cancellationToken)
+    public async Task<string> GetAdviceAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
-        if (!leadership.Leads)
+        if (!leadership.IsLeaderSite)
             return groups.Site.Nodes.Length > 1 ? RebuildAdvice : "";
         List<string> copies = [];
         if (await FindBestSiteAsync(spec, cancellationToken) is { } best)
             copies.Add($"site {best.Node!.Site} has revision {best.State.Revision}");
-        if (backups?.Newest is { } backup && backup.Manifest.Tables.FirstOrDefault(table => table.Name == spec.Name) is { } saved)
-            copies.Add($"backup {backup.Id} has revision {saved.Revision}");
+        if (backups?.NewestBackup is { } backup && backup.Manifest.Tables.FirstOrDefault(table => table.Name == spec.Name) is { } backedUp)
+            copies.Add($"backup {backup.Id} has revision {backedUp.Revision}");
         return "; nothing was discarded, and "
             + (copies.Count > 0 ? string.Join(", and ", copies) : "no trusted site or scheduled backup is known to have it");
     }
 
-    private async Task<KnownCopy?> FindBestSiteAsync(GroupSpec spec, CancellationToken cancellationToken)
+    private async Task<TableCopyInfo?> FindBestSiteAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
         try
         {
-            AskedNode[] others = await inventory.AskAsync(before: [], skipped: [], cancellationToken);
-            return inventory.Compare(inventory.Local(), others, trusted: []).BestElsewhere(spec.Incarnation.Number);
+            InventoryResult[] others = await inventory.QuerySitesAsync(alreadyQueried: [], skipped: [], cancellationToken);
+            return inventory.Compare(inventory.GetLocal(), others, trustedSites: []).NewestRemote(spec.Incarnation.Number);
         }
         catch (ServerException)
         {
@@ -69,22 +69,23 @@ internal sealed class RepairSources(
     {
         FeedPosition next = new(state.Revision + 1, state.Incarnation, state.Chain)
         {
-            FollowedEpoch = leadership.Latest,
+            FollowedEpoch = leadership.LatestEpoch,
             TableEpoch = state.Epoch,
         };
         PulledItem first = await sites.PullAsync(name, next, cancellationToken).FirstAsync(cancellationToken);
         // A table that began as a copy has no history from revision 0.
         if (first.Incarnation != state.Incarnation || (state.Revision > 0 && first.Item is FeedItem.Diverged or FeedItem.LeaderBehind))
             return null;
-        long answered = time.GetTimestamp();
-        using TimeLimit limit = new(GateTimeout, time, cancellationToken);
-        while (name != LeaderSiteTables.Catalogue && follower.Gate.Hold(answered) is { } hold)
+        long respondedAt = time.GetTimestamp();
+        using TimeLimit limit = new(CatalogueGateTimeout, time, cancellationToken);
+        while (name != LeaderSiteTables.CatalogueTableName && follower.PauseGate.GetPause(respondedAt) is { } hold)
         {
             await hold.Changed.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (limit.Token.IsCancellationRequested)
                 throw new IOException("this site must first replicate the catalogue, which holds the access rules");
         }
 
-        return leadership.Leads ? throw new IOException("this site has become the leader site") : first.IsStaged ? first.Compacted : 0;
+        return leadership.IsLeaderSite ? throw new IOException("this site has become the leader site")
+            : first.IsStaged ? first.CompactedRevision : 0;
     }
 }

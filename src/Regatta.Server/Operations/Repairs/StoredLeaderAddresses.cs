@@ -22,19 +22,19 @@ internal sealed class StoredLeaderAddresses(
     /// <summary>Returns the stored addresses, or none if the file is missing or damaged.</summary>
     public static ImmutableArray<Uri> Read(NodeDirectory directory) =>
     [
-        .. Encoding.UTF8.GetString(SealedFile.TryRead(directory.LeaderAddressesPath) ?? [])
+        .. Encoding.UTF8.GetString(ChecksummedFile.TryRead(directory.LeaderAddressesPath) ?? [])
             .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static address => new Uri(address)),
     ];
 
     public Task RunAsync(CancellationToken stopping) =>
-        WorkLoop.RunAsync(_ => Task.FromResult(Store()), [served.Published, leadership.Changed], time, logger, stopping);
+        WorkLoop.RunAsync(_ => Task.FromResult(Store()), [served.TablesPublished, leadership.Changed], time, logger, stopping);
 
     private TimeSpan Store()
     {
-        if (leadership.Latest.Number > 0 && !leadership.Leads && routes.LeaderAddresses() is [_, ..] current
+        if (leadership.LatestEpoch.Number > 0 && !leadership.IsLeaderSite && routes.LeaderAddresses() is [_, ..] current
             && !current.SequenceEqual(_stored))
         {
-            SealedFile.Write(directory.LeaderAddressesPath, Encoding.UTF8.GetBytes(string.Join('\n', current)));
+            ChecksummedFile.Write(directory.LeaderAddressesPath, Encoding.UTF8.GetBytes(string.Join('\n', current)));
             _stored = current;
         }
 

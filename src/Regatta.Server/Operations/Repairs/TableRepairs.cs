@@ -21,63 +21,61 @@ internal sealed partial class TableRepairs(
 {
     private static readonly TimeSpan ScrubRetryDelay = TimeSpan.FromMinutes(1);
 
-    private readonly Signal _found = new();
-    private readonly ConcurrentDictionary<long, FailedRepair> _failed = new();
+    private readonly WakeAllSignal _damageFound = new();
+    private readonly ConcurrentDictionary<long, FailedRepair> _failedRepairs = new();
     private readonly Backoff _backoff = NewBackoff();
     private volatile string? _scrubFailure;
 
     // An open table that this site may not have is neither read nor sent, and a snapshot replaces it if the site gets it back.
-    private IEnumerable<GroupSpec> Damaged =>
-        groups.Repairs.Damaged.Where(spec => !served.Snapshot.Excluded.Any(table => table.Group.GroupId == spec.GroupId));
+    private IEnumerable<GroupSpec> DamagedGroups =>
+        groups.Repairs.DamagedGroups.Where(spec => !served.Snapshot.ExcludedByPlacement.Any(table => table.Group.GroupId == spec.GroupId));
 
-    /// <summary>The number of tables on this node that wait for a repair, counting the catalogue.</summary>
-    public int DamagedCount => Damaged.Count();
+    public int DamagedCount => DamagedGroups.Count();
 
-    /// <summary>Creates the delays between failed attempts.</summary>
     public static Backoff NewBackoff() => new(TimeSpan.FromMilliseconds(200), TimeSpan.FromSeconds(15), Random.Shared);
 
     public Task RunAsync(CancellationToken stopping)
     {
-        groups.Repairs.DamageFound += _found.Raise;
+        groups.Repairs.DamageFound += _damageFound.Raise;
         return WorkLoop.RunAllAsync(
             [
-                token => WorkLoop.RunAsync(RepairAllAsync, [_found, served.Published], time, logger, token),
+                token => WorkLoop.RunAsync(RepairAllAsync, [_damageFound, served.TablesPublished], time, logger, token),
                 token => WorkLoop.RunAsync(ScrubAsync, [], time, logger, token),
             ],
             stopping);
     }
 
-    public IEnumerable<HealthFinding> Problems()
+    public IEnumerable<HealthFinding> GetFindings()
     {
-        foreach (GroupSpec spec in Damaged)
+        foreach (GroupSpec spec in DamagedGroups)
         {
             string subject = Describe(spec);
-            string damage = groups.Repairs.DamageOf(spec.GroupId) ?? "";
-            yield return _failed.TryGetValue(spec.GroupId, out FailedRepair? failed)
-                ? Findings.Of(
+            string damage = groups.Repairs.GetDamage(spec.GroupId) ?? "";
+            yield return _failedRepairs.TryGetValue(spec.GroupId, out FailedRepair? failed)
+                ? HealthFindings.Of(
                     Kind.DiskFailing, $"{subject} is damaged, and the node has not got a good copy yet{failed.Advice}",
-                    $"{failed.Obstacle}; the damage: {damage}")
-                : Findings.Of(Kind.DiskFailing, $"{subject} is damaged, and is being repaired", damage);
+                    $"{failed.Error}; the damage: {damage}")
+                : HealthFindings.Of(Kind.DiskFailing, $"{subject} is damaged, and is being repaired", damage);
         }
 
         if (_scrubFailure is { } failure)
-            yield return Findings.Of(Kind.Other, "the weekly check of the node's files cannot run", failure);
+            yield return HealthFindings.Of(Kind.Other, "the weekly check of the node's files cannot run", failure);
     }
 
     private static string Describe(GroupSpec spec) =>
-        spec.GroupId == CatalogueKeys.CatalogueGroup ? "the catalogue" : $"table '{spec.Name}'";
+        spec.GroupId == CatalogueKeys.CatalogueGroupId ? "the catalogue" : $"table '{spec.Name}'";
 
     private async Task<TimeSpan> RepairAllAsync(CancellationToken stopping)
     {
-        if (Damaged.Any() && directory.Repairs.Backoff(time.GetUtcNow()) is { Ticks: > 0 } backoff)
+        if (DamagedGroups.Any() && directory.Repairs.GetBackoff(time.GetUtcNow()) is { Ticks: > 0 } backoff)
             return backoff;
         List<string> repaired = [];
-        foreach (GroupSpec spec in Damaged)
+        foreach (GroupSpec spec in DamagedGroups)
         {
-            FailedRepair? before = _failed.GetValueOrDefault(spec.GroupId);
-            if (before is null)
-                LogDamaged(spec.Name, spec.GroupId, groups.Repairs.DamageOf(spec.GroupId));
-            if (await RepairAsync(spec, stopping) is not { } obstacle)
+            FailedRepair? previous = _failedRepairs.GetValueOrDefault(spec.GroupId);
+            if (previous is null)
+                LogDamaged(spec.Name, spec.GroupId, groups.Repairs.GetDamage(spec.GroupId));
+            if (await RepairAsync(spec, stopping) is not { } error)
             {
                 reconciler.Reopen(spec.GroupId);
                 repaired.Add(Describe(spec));
@@ -85,19 +83,19 @@ internal sealed partial class TableRepairs(
             }
 
             // Ever more rarely, because the advice asks every site.
-            int attempts = (before?.Attempts ?? 0) + 1;
+            int attempts = (previous?.Attempts ?? 0) + 1;
             if (int.IsPow2(attempts))
-                LogNotRepaired(spec.Name, spec.GroupId, obstacle);
-            string advice = int.IsPow2(attempts) ? await sources.AdviseAsync(spec, stopping) : before!.Advice;
-            _failed[spec.GroupId] = new FailedRepair(attempts, obstacle, advice);
+                LogNotRepaired(spec.Name, spec.GroupId, error);
+            string advice = int.IsPow2(attempts) ? await sources.GetAdviceAsync(spec, stopping) : previous!.Advice;
+            _failedRepairs[spec.GroupId] = new FailedRepair(attempts, error, advice);
         }
 
-        foreach (long groupId in _failed.Keys.Except(Damaged.Select(static spec => spec.GroupId)))
-            _failed.TryRemove(groupId, out _);
+        foreach (long groupId in _failedRepairs.Keys.Except(DamagedGroups.Select(static spec => spec.GroupId)))
+            _failedRepairs.TryRemove(groupId, out _);
         // One incident can damage many tables, so a pass counts as one repair.
         if (repaired.Count > 0)
             directory.Repairs.Record(string.Join(", ", repaired), time.GetUtcNow());
-        if (!_failed.IsEmpty)
+        if (!_failedRepairs.IsEmpty)
             return _backoff.Next();
         _backoff.Reset();
         return Timeout.InfiniteTimeSpan;
@@ -109,7 +107,7 @@ internal sealed partial class TableRepairs(
         bool isClosed = !groups.TryGet(spec.GroupId, out _);
         if (isClosed && groups.Site.Nodes.Length == 1 && served.Snapshot.Placement?.Covers(spec.Name) == false)
             await groups.DropAsync(spec.GroupId, stopping);
-        return await groups.Repairs.RepairAsync(spec.GroupId, sources.UpstreamOf(spec), stopping);
+        return await groups.Repairs.RepairAsync(spec.GroupId, sources.GetUpstream(spec), stopping);
     }
 
     private async Task<TimeSpan> ScrubAsync(CancellationToken stopping)
@@ -132,5 +130,5 @@ internal sealed partial class TableRepairs(
     [LoggerMessage(LogLevel.Warning, "Table {Table} (group {GroupId}) could not be repaired ({Obstacle}). The node tries again")]
     private partial void LogNotRepaired(string table, long groupId, string obstacle);
 
-    private sealed record FailedRepair(int Attempts, string Obstacle, string Advice);
+    private sealed record FailedRepair(int Attempts, string Error, string Advice);
 }

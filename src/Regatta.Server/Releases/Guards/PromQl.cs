@@ -16,20 +16,22 @@ internal static partial class PromQl
     public static bool IsComparison(string query)
     {
         string[] tokens =
-            ["(", .. Token().Matches(query).Select(static one => one.Value.ToUpperInvariant()).Where(static one => one[0] != '#'), ")"];
-        Stack<Level> outer = [];
-        Level level = default;
+            ["(", .. TokenPattern().Matches(query).Select(static token => token.Value.ToUpperInvariant())
+                .Where(static token => token[0] != '#'), ")"];
+        Stack<NestingLevel> outer = [];
+        NestingLevel level = default;
         for (int i = 1; i < tokens.Length - 1; i++)
         {
             switch (tokens[i])
             {
                 case "(" or "{":
                     outer.Push(level);
-                    level = new Level(BeginsOperand: tokens[i] == "(" && tokens[i - 1] is "(" or "OR");
+                    level = new NestingLevel(BeginsOperand: tokens[i] == "(" && tokens[i - 1] is "(" or "OR");
                     break;
                 case ")" or "}" when outer.Count > 0:
-                    bool compares = level is { BeginsOperand: true, Compares: true } && tokens[i + 1] is ")" or "OR" or "AND" or "UNLESS";
-                    level = compares ? outer.Pop().WithComparison() : outer.Pop();
+                    bool hasComparison = level is { BeginsOperand: true, HasComparison: true }
+                        && tokens[i + 1] is ")" or "OR" or "AND" or "UNLESS";
+                    level = hasComparison ? outer.Pop().WithComparison() : outer.Pop();
                     break;
                 case "OR" or "AND" or "UNLESS":
                     level = level with { IsInCondition = tokens[i] != "OR" };
@@ -40,18 +42,17 @@ internal static partial class PromQl
             }
         }
 
-        return level.Compares;
+        return level.HasComparison;
     }
 
     // Matches one token: a string, a comment, a word or an operator. The operators <= and >= are each split into two tokens.
     [GeneratedRegex("""
         "(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|`[^`]*`?|#.*|[\w:]+|[=!]=|\S
         """)]
-    private static partial Regex Token();
+    private static partial Regex TokenPattern();
 
-    /// <summary>The parser's state for one level of nested brackets.</summary>
-    private readonly record struct Level(bool BeginsOperand, bool IsInCondition = false, bool Compares = false)
+    private readonly record struct NestingLevel(bool BeginsOperand, bool IsInCondition = false, bool HasComparison = false)
     {
-        public Level WithComparison() => this with { Compares = Compares || !IsInCondition };
+        public NestingLevel WithComparison() => this with { HasComparison = HasComparison || !IsInCondition };
     }
 }

@@ -1,7 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Text;
 using Regatta.Protocol.V1Ext;
-using static Regatta.Server.Releases.Guards.Excerpt;
+using static Regatta.Server.Releases.Guards.TextExcerpt;
 
 namespace Regatta.Server.Releases.Guards;
 
@@ -11,66 +11,68 @@ namespace Regatta.Server.Releases.Guards;
 /// </summary>
 internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
 {
-    private const string TooCostly = "checking it takes too long or needs too much memory; simplify the schema, or use smaller values";
+    private const string TooCostlyMessage =
+        "checking it takes too long or needs too much memory; simplify the schema, or use smaller values";
 
-    private SemaphoreSlim Turn { get; } = new(1);
+    private SemaphoreSlim EvaluationLock { get; } = new(1);
 
     /// <exception cref="ServerException">A schema is not valid.</exception>
     public async Task ThrowIfInvalidAsync(ReleasePlan plan, CancellationToken cancellationToken)
     {
-        await foreach ((Subject subject, string problem) in ProblemsAsync(SchemasOf(plan), cancellationToken))
-            throw ServerError.Invalid(subject.Describe(problem)).AtLine(subject.Rule.Line).ToException();
+        await foreach ((ValidationTarget target, string problem) in FindProblemsAsync(SchemasOf(plan), cancellationToken))
+            throw ServerError.Invalid(target.Describe(problem)).AtLine(target.Rule.Line).ToException();
     }
 
     /// <summary>Describes the new values that do not match their schemas. A message can quote its value.</summary>
-    public IAsyncEnumerable<string> MismatchesAsync(
+    public IAsyncEnumerable<string> FindMismatchesAsync(
         ReleasePlan plan, IReadOnlyList<ValueChange> changes, CancellationToken cancellationToken)
     {
-        return ProblemsAsync(SchemasOf(plan).SelectMany(WithValues), cancellationToken)
-            .Select(static found => found.Subject.Describe(found.Problem));
+        return FindProblemsAsync(SchemasOf(plan).SelectMany(WithValues), cancellationToken)
+            .Select(static result => result.Target.Describe(result.Problem));
 
-        IEnumerable<Subject> WithValues(Subject schema)
+        IEnumerable<ValidationTarget> WithValues(ValidationTarget schema)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            IEnumerable<Subject> values = changes.Where(change => change.HasAfter && change.Key.Span.StartsWith(schema.Rule.Prefix.Span))
+            IEnumerable<ValidationTarget> values = changes
+                .Where(change => change.HasAfter && change.Key.Span.StartsWith(schema.Rule.Prefix.Span))
                 .Select(change => schema with { Change = change });
             return values.Any() ? values.Prepend(schema) : [];
         }
     }
 
-    private static IEnumerable<Subject> SchemasOf(ReleasePlan plan) =>
-        plan.Guards?.Schemas.Select(static rule => new Subject(rule, Change: null)) ?? [];
+    private static IEnumerable<ValidationTarget> SchemasOf(ReleasePlan plan) =>
+        plan.Guards?.Schemas.Select(static rule => new ValidationTarget(rule, Change: null)) ?? [];
 
-    private async IAsyncEnumerable<(Subject Subject, string Problem)> ProblemsAsync(
-        IEnumerable<Subject> subjects, [EnumeratorCancellation] CancellationToken cancellationToken)
+    private async IAsyncEnumerable<(ValidationTarget Target, string Problem)> FindProblemsAsync(
+        IEnumerable<ValidationTarget> targets, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        if (!subjects.Any())
+        if (!targets.Any())
             yield break;
-        await Turn.WaitAsync(cancellationToken);
+        await EvaluationLock.WaitAsync(cancellationToken);
         try
         {
-            await using IAsyncEnumerator<string> answers = evaluator
-                .EvaluateAsync(subjects.Select(static subject => subject.Input), cancellationToken).GetAsyncEnumerator(cancellationToken);
-            foreach (Subject subject in subjects)
+            await using IAsyncEnumerator<string> results = evaluator
+                .EvaluateAsync(targets.Select(static target => target.Input), cancellationToken).GetAsyncEnumerator(cancellationToken);
+            foreach (ValidationTarget target in targets)
             {
-                if (!await answers.MoveNextAsync())
+                if (!await results.MoveNextAsync())
                 {
-                    yield return (subject, TooCostly);
+                    yield return (target, TooCostlyMessage);
                     yield break;
                 }
 
-                if (answers.Current.Length > 0)
-                    yield return (subject, answers.Current);
+                if (results.Current.Length > 0)
+                    yield return (target, results.Current);
             }
         }
         finally
         {
-            Turn.Release();
+            EvaluationLock.Release();
         }
     }
 
     /// <param name="Change">Null for the schema itself.</param>
-    private readonly record struct Subject(ValueSchema Rule, ValueChange? Change)
+    private readonly record struct ValidationTarget(ValueSchema Rule, ValueChange? Change)
     {
         public SchemaInput Input => new(IsSchema: Change is null, Change?.After.Memory ?? Encoding.UTF8.GetBytes(Rule.Schema));
 

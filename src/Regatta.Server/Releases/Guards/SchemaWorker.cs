@@ -6,23 +6,23 @@ namespace Regatta.Server.Releases.Guards;
 
 /// <summary>Evaluates JSON Schemas in a node's child process. See docs/design/decisions/0086. Not thread-safe.</summary>
 /// <remarks>
-/// The process prints <see cref="Greeting"/>. Then it reads inputs as <c>[is a schema u8][length i32 LE][JSON]</c>, and prints a line for
+/// The process prints <see cref="ReadyLine"/>. Then it reads inputs as <c>[is a schema u8][length i32 LE][JSON]</c>, and prints a line for
 /// each. Never change this protocol: once a package is upgraded, a running node starts the new program.
 /// </remarks>
 public sealed class SchemaWorker
 {
     /// <summary>The only argument of the child process.</summary>
-    public const string Argument = "--schema-worker";
+    public const string CommandLineArgument = "--schema-worker";
 
-    internal const string Greeting = "ready";
+    internal const string ReadyLine = "ready";
 
     private const int HeaderBytes = 1 + sizeof(int);
     private const int MaxProblemLength = 500;
     private const int LimitExitCode = 1;
 
-    private static readonly TimeSpan InputTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan EvaluationTimeout = TimeSpan.FromSeconds(10);
 
-    private BoundedSchema? _schema;
+    private BoundedJsonSchema? _schema;
 
     internal SchemaWorker()
     {
@@ -32,21 +32,21 @@ public sealed class SchemaWorker
     /// <returns>The exit code.</returns>
     public static int Run()
     {
-        ChildProcess.MarkExpendable();
+        ChildProcess.MarkAsOomVictim();
         using BufferedStream input = new(Console.OpenStandardInput());
         using Stream output = Console.OpenStandardOutput();
         // The process limits itself, so that it also ends if the node was killed.
         using Timer watchdog = new(static _ => Environment.Exit(LimitExitCode));
         SchemaWorker worker = new();
         byte[] header = new byte[HeaderBytes];
-        for (string? line = Greeting; line is not null;)
+        for (string? line = ReadyLine; line is not null;)
         {
             output.Write(Encoding.UTF8.GetBytes(line + "\n"));
             if (input.ReadAtLeast(header, HeaderBytes, throwOnEndOfStream: false) < HeaderBytes)
                 return 0;
             byte[] json = new byte[BinaryPrimitives.ReadInt32LittleEndian(header.AsSpan(1))];
             input.ReadExactly(json);
-            watchdog.Change(InputTimeout, Timeout.InfiniteTimeSpan);
+            watchdog.Change(EvaluationTimeout, Timeout.InfiniteTimeSpan);
             line = worker.Evaluate(new SchemaInput(IsSchema: header[0] != 0, json));
             watchdog.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         }
@@ -54,7 +54,7 @@ public sealed class SchemaWorker
         return LimitExitCode;
     }
 
-    internal static byte[] HeaderOf(SchemaInput input)
+    internal static byte[] EncodeHeader(SchemaInput input)
     {
         byte[] header = new byte[HeaderBytes];
         header[0] = Convert.ToByte(input.IsSchema);
@@ -68,14 +68,16 @@ public sealed class SchemaWorker
         try
         {
             if (!input.IsSchema)
-                return _schema is null ? "the schema is not valid" : Excerpt.Of(_schema.Problem(input.Json) ?? "", MaxProblemLength);
+                return _schema is null
+                    ? "the schema is not valid"
+                    : TextExcerpt.Truncate(_schema.Validate(input.Json) ?? "", MaxProblemLength);
             _schema = null;
-            _schema = new BoundedSchema(input.Json.Span);
+            _schema = new BoundedJsonSchema(input.Json.Span);
             return "";
         }
         catch (FormatException e)
         {
-            return Excerpt.Of(e.Message, MaxProblemLength);
+            return TextExcerpt.Truncate(e.Message, MaxProblemLength);
         }
         catch (Exception e) when (e is TimeoutException or OutOfMemoryException)
         {

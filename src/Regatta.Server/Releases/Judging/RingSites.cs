@@ -13,43 +13,45 @@ internal static class RingSites
     /// so that the site counts as unresponsive.
     /// </summary>
     /// <param name="hasTable">Returns whether the named site is allowed to store the table. If not, the site is left out.</param>
-    public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
+    public static SiteReport[] GetReports(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
     {
-        IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static one => one.Sites).Where(static name => !name.EndsWith('*'))
+        IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static ringPlan => ringPlan.Sites).Where(static name => !name.EndsWith('*'))
             .Except(reports.Select(static site => site.Name)).Select(static name => new SiteReport { Name = name });
         IEnumerable<SiteReport> sites = reports.Concat(missing).Where(site => plan.RingOf(site.Name).Name == ring && hasTable(site.Name));
         return [.. sites.OrderBy(static site => site.Name, StringComparer.Ordinal)];
     }
 
-    public static RingStatus StatusOf(
-        Decision decision, RingTarget ring, IReadOnlyList<SiteReport> all, Func<string, bool> hasTable) => new()
+    public static RingStatus GetStatus(
+        Decision decision, RingTarget ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable) => new()
         {
             Name = ring.Name,
             Release = ring.Release,
-            Sites = { Of(decision.Plan, ring.Name, all, hasTable).Select(site => Describe(site, decision, ring)) },
+            Sites = { GetReports(decision.Plan, ring.Name, reports, hasTable).Select(site => Describe(site, decision, ring)) },
         };
 
     /// <summary>
     /// Whether the site has received the release assigned to its ring. Every node in the report must be serving that release from the
     /// ring's copy of the table.
     /// </summary>
-    public static bool HasRelease(SiteReport site, string table, RingTarget ring) => ServedBy(site, table) is { Length: > 0 } served
-        && served.All(one => one.Release == ring.Release && one.Source == StagedName.RingOf(table, ring.Name));
+    public static bool HasRelease(SiteReport site, string table, RingTarget ring) =>
+        GetServedReleases(site, table) is { Length: > 0 } served
+        && served.All(release => release.Release == ring.Release && release.Source == StagedTableNames.RingOf(table, ring.Name));
 
     private static RingSite Describe(SiteReport site, Decision decision, RingTarget ring)
     {
-        ServedRelease[] served = ServedBy(site, decision.Table);
+        ServedRelease[] served = GetServedReleases(site, decision.Table);
         return new RingSite
         {
             Name = site.Name,
             // The site's nodes can be serving different releases. Show the newest, so that an aborted release stays visible until every
             // node has stopped serving it.
-            Release = served.Select(static one => one.Release).DefaultIfEmpty().Max(),
-            IsCurrent = HasRelease(site, decision.Table, ring) && served.All(one => one.Hotfix >= decision.Hotfixes.LatestId()),
-            IsSilent = Diagnosis.IsSilent(site),
+            Release = served.Select(static release => release.Release).DefaultIfEmpty().Max(),
+            IsCurrent = HasRelease(site, decision.Table, ring)
+                && served.All(release => release.Hotfix >= decision.Hotfixes.LatestHotfixId()),
+            IsSilent = HealthDiagnosis.IsSilent(site),
         };
     }
 
-    private static ServedRelease[] ServedBy(SiteReport site, string table) =>
-        [.. site.Feedback.Select(static one => one.Served).Where(served => served?.Table == table)];
+    private static ServedRelease[] GetServedReleases(SiteReport site, string table) =>
+        [.. site.Feedback.Select(static feedback => feedback.Served).Where(served => served?.Table == table)];
 }

@@ -10,53 +10,55 @@ namespace Regatta.Server.Releases.Steps;
 /// <summary>Computes the changes of a release, in key order.</summary>
 internal static class ContentChanges
 {
-    public static ValueChange Of(KeyRecord? before, KeyRecord? after) =>
-        ReleaseMessages.Change(WireBytes.Bytes((before ?? after)!.Key), ValueOf(before), ValueOf(after));
+    public static ValueChange FromRecords(KeyRecord? before, KeyRecord? after) =>
+        ReleaseMessages.CreateChange(WireBytes.Wrap((before ?? after)!.Key), ValueOf(before), ValueOf(after));
 
     /// <summary>Returns the differences between two tables by scanning both in full.</summary>
     public static List<ValueChange> Between(ITableView before, ITableView after)
     {
         List<ValueChange> changes = [];
-        using ViewComparison comparison = new(before, after, (old, now) => changes.Add(Of(old, now)));
+        using ViewComparison comparison = new(before, after, (old, current) => changes.Add(FromRecords(old, current)));
         comparison.Advance(long.MaxValue);
         return changes;
     }
 
     /// <summary>Computes the changes that roll the table back to a completed release. Hotfixed keys are left as they are.</summary>
-    /// <param name="to">The release to return to, or 0 for the default; see <see cref="RollbackRequest.To"/>.</param>
+    /// <param name="requestedId">The release to return to, or 0 for the default; see <see cref="RollbackRequest.To"/>.</param>
     /// <exception cref="ServerException">The release is unknown, is no longer retained, or was itself rolled back.</exception>
-    public static (long Release, List<ValueChange> Changes) OfRollback(StagedView table, Decision decision, long to)
+    public static (long Release, List<ValueChange> Changes) ForRollback(StagedView table, Decision decision, long requestedId)
     {
-        long target = RollbackTarget(decision, to);
+        long target = RollbackTarget(decision, requestedId);
         Dictionary<ByteString, ByteString?> values = [];
-        foreach (ValueChange change in decision.Completed().Where(one => one.Id > target).SelectMany(one => table.ReadChanges(one.Id)))
+        foreach (ValueChange change in decision.CompletedReleases().Where(release => release.Id > target)
+            .SelectMany(release => table.ReadChanges(release.Id)))
             values.TryAdd(change.Key, change.OldValue());
         return (target, [.. values.Keys.Except(decision.Hotfixes.Select(static fix => fix.Key)).InKeyOrder()
-            .Select(key => ReleaseMessages.Change(key, table.Get(key), values[key]))
+            .Select(key => ReleaseMessages.CreateChange(key, table.Get(key), values[key]))
             .Where(static change => change.OldValue() != change.NewValue())]);
     }
 
     /// <returns>The id of the release to roll back to. If there is nothing to undo, the id of the last completed release.</returns>
-    private static long RollbackTarget(Decision decision, long to)
+    private static long RollbackTarget(Decision decision, long requestedId)
     {
-        if (to == 0 && decision.IsRollingBack())
-            return decision.Find(decision.Release)!.RollbackTo;
-        if (decision.Find(decision.Stable)!.RollbackTo is > 0 and long done && (to == 0 || to == done))
+        if (requestedId == 0 && decision.IsRollingBack())
+            return decision.FindRelease(decision.Release)!.RollbackTo;
+        if (decision.FindRelease(decision.Stable)!.RollbackTo is > 0 and long lastTarget && (requestedId == 0 || requestedId == lastTarget))
             return decision.Stable;
-        long[] choices = [.. decision.Completed().Where(static one => !one.IsRolledBack).Select(static one => one.Id)];
-        if (to == 0)
+        long[] choices =
+            [.. decision.CompletedReleases().Where(static release => !release.IsRolledBack).Select(static release => release.Id)];
+        if (requestedId == 0)
             return choices.SkipLast(1).LastOrDefault(decision.Stable);
-        if (choices.Contains(to))
-            return to;
+        if (choices.Contains(requestedId))
+            return requestedId;
         string advice = $"choose one of these releases: {string.Join(", ", choices)}";
-        string cause = decision.Find(to) is null ? "does not exist or is too old" : "has not completed";
-        throw (decision.Find(to) is { IsRolledBack: true }
+        string cause = decision.FindRelease(requestedId) is null ? "does not exist or is too old" : "has not completed";
+        throw (decision.FindRelease(requestedId) is { IsRolledBack: true }
             ? ServerError.Precondition(
-                $"cannot roll back to release {to}, because that release was itself rolled back; {advice}. "
-                + $"To get the changes of release {to} back, put them in the draft and run `regatta release start --insist`")
+                $"cannot roll back to release {requestedId}, because that release was itself rolled back; {advice}. "
+                + $"To get the changes of release {requestedId} back, put them in the draft and run `regatta release start --insist`")
             : ServerError.NotFound(
-                $"cannot roll back to release {to}, because it {cause}; {advice}")).ToException();
+                $"cannot roll back to release {requestedId}, because it {cause}; {advice}")).ToException();
     }
 
-    private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Bytes(record.Value);
+    private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Wrap(record.Value);
 }

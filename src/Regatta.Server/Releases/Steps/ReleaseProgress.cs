@@ -5,13 +5,13 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>How far a table's release has come, and whether it needs attention.</summary>
-/// <param name="LateRing">
+/// <param name="LaggingRing">
 /// A ring whose copy of the table is missing or has not applied the latest release step. Null if all rings are up to date.
 /// </param>
-internal sealed record ReleaseProgress(Decision Decision, string? LateRing, DateTimeOffset Now)
+internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, DateTimeOffset Now)
 {
-    private static readonly TimeSpan RingUpdateLimit = TimeSpan.FromMinutes(10);
-    private static readonly TimeSpan AbortNotice = TimeSpan.FromHours(1);
+    private static readonly TimeSpan RingUpdateTimeout = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan AbortWarningPeriod = TimeSpan.FromHours(1);
 
     public int RingsReached => Decision.Rings.Count(ring => ring.Release == Decision.Release);
 
@@ -19,16 +19,15 @@ internal sealed record ReleaseProgress(Decision Decision, string? LateRing, Date
 
     public bool IsOverdue => Decision.IsOverdue(Now);
 
-    public bool HasOutdatedRing => LateRing is not null && Since(Decision.Log[^1].TimeMs) > RingUpdateLimit;
+    public bool HasOutdatedRing => LaggingRing is not null && ElapsedSince(Decision.Log[^1].TimeMs) > RingUpdateTimeout;
 
     public bool WasJustAborted => Decision.Releases[^1].State == Release.Types.State.Aborted
-        && Decision.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && Since(entry.TimeMs) < AbortNotice);
+        && Decision.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && ElapsedSince(entry.TimeMs) < AbortWarningPeriod);
 
-    /// <summary>Returns a health finding that explains why the release is stuck, or null if it is not stuck.</summary>
-    public HealthFinding? Finding()
+    public HealthFinding? GetFinding()
     {
         string? problem = IsInterrupted ? $"release {Decision.Release} was interrupted by a recovery; resume or abort it"
-            : HasOutdatedRing ? $"ring '{LateRing}' has not applied the latest step"
+            : HasOutdatedRing ? $"ring '{LaggingRing}' has not applied the latest step"
             : IsOverdue ? $"release {Decision.Release} is stuck: it has missed its deadline"
             : null;
         return problem is null ? null : new HealthFinding
@@ -39,5 +38,5 @@ internal sealed record ReleaseProgress(Decision Decision, string? LateRing, Date
         };
     }
 
-    private TimeSpan Since(long milliseconds) => Now - DateTimeOffset.FromUnixTimeMilliseconds(milliseconds);
+    private TimeSpan ElapsedSince(long unixTimeMs) => Now - DateTimeOffset.FromUnixTimeMilliseconds(unixTimeMs);
 }

@@ -16,22 +16,20 @@ internal static class WebhookQueue
     /// </summary>
     public static void Append(Decision decision, ReleaseEvent entry)
     {
-        long last = decision.Log.LastOrDefault()?.Sequence ?? 0;
-        entry.Sequence = last + 1;
+        long lastSequence = decision.Log.LastOrDefault()?.Sequence ?? 0;
+        entry.Sequence = lastSequence + 1;
         entry.RollbackTo = decision.Releases.FirstOrDefault(release => release.Id == entry.Release)?.RollbackTo ?? 0;
         decision.Log.Add(entry);
-        decision.Webhook = decision.Plan.Webhook is null ? null : decision.Webhook ?? new WebhookCursor { Done = last };
+        decision.Webhook = decision.Plan.Webhook is null ? null : decision.Webhook ?? new WebhookCursor { Done = lastSequence };
     }
 
     public static IEnumerable<ReleaseEvent> Pending(Decision decision) =>
         decision.Log.Where(entry => entry.Sequence > decision.Webhook?.Done);
 
-    /// <summary>Returns the delivery cursor, advanced past an event that has been delivered.</summary>
-    public static WebhookCursor After(WebhookCursor cursor, ReleaseEvent entry) =>
+    public static WebhookCursor Advance(WebhookCursor cursor, ReleaseEvent entry) =>
         new() { Done = entry.Sequence, Dropped = DroppedBefore(cursor, entry) };
 
-    /// <summary>Returns the webhook's delivery status, or null if the release plan has no webhook.</summary>
-    public static WebhookStatus? StatusOf(Decision decision) => decision.Webhook is { } cursor
+    public static WebhookStatus? GetStatus(Decision decision) => decision.Webhook is { } cursor
         ? new() { Pending = Pending(decision).Count(), Dropped = DroppedBefore(cursor, decision.Log[0]), Problem = cursor.Problem }
         : null;
 

@@ -14,7 +14,7 @@ namespace Regatta.Server.Releases.Webhooks;
 /// <summary>Posts release events to the webhook that a release plan configures. Thread-safe.</summary>
 internal sealed partial class WebhookClient(HttpClient http, ServerOptions options, TimeProvider time, ILogger<WebhookClient> logger)
 {
-    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(15);
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(15);
 
     /// <summary>Posts the undelivered release events to the webhook in order, and stops at the first failure.</summary>
     /// <returns>A cursor that records how far delivery got, and the failure if there was one.</returns>
@@ -23,13 +23,13 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         WebhookCursor cursor = decision.Webhook;
         foreach (ReleaseEvent entry in WebhookQueue.Pending(decision))
         {
-            if (await PostAsync(decision, WebhookMessage.Of(decision.Table, entry), cancellationToken) is { } problem)
+            if (await PostAsync(decision, WebhookMessage.FromEvent(decision.Table, entry), cancellationToken) is { } problem)
             {
                 LogFailed(decision.Table, entry.Sequence, problem);
                 return new WebhookCursor(cursor) { Problem = problem };
             }
 
-            cursor = WebhookQueue.After(cursor, entry);
+            cursor = WebhookQueue.Advance(cursor, entry);
         }
 
         return cursor;
@@ -38,7 +38,7 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
     /// <returns>Null if the receiver accepted the message, otherwise a description of the failure.</returns>
     private async Task<string?> PostAsync(Decision decision, WebhookMessage message, CancellationToken cancellationToken)
     {
-        using TimeLimit limit = new(Timeout, time, cancellationToken);
+        using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
         try
         {
             byte[][] secrets = await WebhookSecrets.ReadAsync(options, decision.Table, limit.Token);
@@ -46,7 +46,7 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
             Uri url = new(decision.Plan.Webhook.Url);
             using HttpRequestMessage request = new(HttpMethod.Post, url);
             request.Content = new StringContent(message.Body, new MediaTypeHeaderValue("application/json"));
-            request.Headers.Authorization = CheckUrls.Authorization(url);
+            request.Headers.Authorization = UrlCredentials.ToBasicAuth(url);
             request.Headers.Add("webhook-id", message.Id);
             request.Headers.Add("webhook-timestamp", now.ToString(CultureInfo.InvariantCulture));
             request.Headers.Add("webhook-signature", message.Sign(secrets, now));
@@ -59,17 +59,17 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
-            return $"the receiver did not answer within {Timeout.TotalSeconds} seconds";
+            return $"the receiver did not answer within {RequestTimeout.TotalSeconds} seconds";
         }
         catch (Exception e) when (!cancellationToken.IsCancellationRequested)
         {
             // Catch everything, because an exception would restart the release controller, and the bake time would start over. Do not
             // report the exception's message, which can reveal the URL or the response.
-            return $"the receiver cannot be reached: {CauseOf(e)}";
+            return $"the receiver cannot be reached: {DescribeFailure(e)}";
         }
     }
 
-    private static string CauseOf(Exception e) => (e as HttpRequestException)?.HttpRequestError switch
+    private static string DescribeFailure(Exception e) => (e as HttpRequestException)?.HttpRequestError switch
     {
         _ when e.InnerException is ConnectException failure => failure.Message,
         HttpRequestError.SecureConnectionError => "the TLS handshake failed",

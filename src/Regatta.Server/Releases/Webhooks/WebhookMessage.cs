@@ -10,7 +10,7 @@ namespace Regatta.Server.Releases.Webhooks;
 /// <summary>A release event in the Standard Webhooks format. Every node produces the same id and body for the same event.</summary>
 internal sealed record WebhookMessage(string Id, string Body)
 {
-    public static WebhookMessage Of(string table, ReleaseEvent entry)
+    public static WebhookMessage FromEvent(string table, ReleaseEvent entry)
     {
         JsonObject body = new()
         {

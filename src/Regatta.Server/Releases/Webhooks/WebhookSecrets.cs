@@ -9,33 +9,33 @@ namespace Regatta.Server.Releases.Webhooks;
 /// </summary>
 internal static class WebhookSecrets
 {
-    private const string Prefix = "whsec_";
-    private const int LeastBytes = 24;
+    private const string SecretPrefix = "whsec_";
+    private const int MinSecretBytes = 24;
 
     /// <exception cref="ServerException">The file is missing or malformed. The message never quotes its content.</exception>
     public static async Task<byte[][]> ReadAsync(ServerOptions options, string table, CancellationToken cancellationToken)
     {
         if (options.WebhookSecretsDir.Length == 0)
-            throw Refusal("webhook.secrets-dir is not set");
+            throw LoadError("webhook.secrets-dir is not set");
         try
         {
             string text = await File.ReadAllTextAsync(Path.Combine(options.WebhookSecretsDir, table), cancellationToken);
             string[] lines = text.Split('\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
             return lines.Length > 0 && lines.All(IsSecret)
-                ? [.. lines.Select(static line => Convert.FromBase64String(line[Prefix.Length..]))]
-                : throw Refusal("the secret file is malformed");
+                ? [.. lines.Select(static line => Convert.FromBase64String(line[SecretPrefix.Length..]))]
+                : throw LoadError("the secret file is malformed");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw Refusal(e.Message.TrimEnd('.'));
+            throw LoadError(e.Message.TrimEnd('.'));
         }
 
-        ServerException Refusal(string reason) => ServerError.Precondition(
+        ServerException LoadError(string reason) => ServerError.Precondition(
             $"{options.EffectiveNodeName} cannot load the webhook secret: {reason}. "
             + $"Every node of the leader site needs the same secret, in a readable file named '{table}' in webhook.secrets-dir. "
-            + $"To generate a secret, run `echo \"{Prefix}$(openssl rand -base64 32)\"`").ToException();
+            + $"To generate a secret, run `echo \"{SecretPrefix}$(openssl rand -base64 32)\"`").ToException();
     }
 
-    private static bool IsSecret(string line) => line.StartsWith(Prefix, StringComparison.Ordinal)
-        && Base64.IsValid(line.AsSpan(Prefix.Length), out int bytes) && bytes >= LeastBytes;
+    private static bool IsSecret(string line) => line.StartsWith(SecretPrefix, StringComparison.Ordinal)
+        && Base64.IsValid(line.AsSpan(SecretPrefix.Length), out int bytes) && bytes >= MinSecretBytes;
 }

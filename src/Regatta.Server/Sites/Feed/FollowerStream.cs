@@ -11,73 +11,74 @@ namespace Regatta.Server.Sites.Feed;
 /// buffered, because they can be read from the changelog. Used by one receiving task and one sending task.
 /// </summary>
 internal sealed class FollowerStream(
-    Call call, Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, SubscriptionLimit limit, TimeProvider time)
+    Call call, Authorizer access, AccessPolicyCache rules, ReplicationSource tableFeeds, SharedFeedRegistry feeds,
+    SubscriptionMemoryLimit limit, TimeProvider time)
     : IDisposable
 {
     /// <summary>
     /// A stream can have one subscription per table, plus this many. The extra ones allow for the catalogue and for subscriptions that are
     /// about to end.
     /// </summary>
-    private const int SpareSubscriptions = 64;
+    private const int MaxExtraSubscriptions = 64;
 
     /// <summary>Updates of several tables are batched into one message until it reaches this size.</summary>
-    private const int FullBytes = 64 << 10;
+    private const int TargetMessageBytes = 64 << 10;
 
     private readonly Action _reauthorize = access.AuthorizeStream(call);
-    private readonly string? _identity = call.Site?.Name;
-    private readonly ConcurrentDictionary<ulong, Subscription> _subscriptions = new(concurrencyLevel: 1, capacity: 0);
-    private readonly Channel<bool> _work = Channel.CreateBounded<bool>(1);
-    private readonly SentWatermarks _sent = new();
+    private readonly string? _followerSiteName = call.CallingSite?.Name;
+    private readonly ConcurrentDictionary<ulong, FollowerSubscription> _subscriptions = new(concurrencyLevel: 1, capacity: 0);
+    private readonly Channel<bool> _wakeups = Channel.CreateBounded<bool>(1);
+    private readonly WatermarkDeltaTracker _sentWatermarks = new();
 
     /// <summary>
     /// The subscriptions that might have something to send: the catalogue first, the others round-robin. Lock the list to access it.
     /// </summary>
-    private readonly LinkedList<Subscription> _due = [];
+    private readonly LinkedList<FollowerSubscription> _sendQueue = [];
 
-    private ReceivedProbe? _probe;
-    private (AccessPolicy? Policy, long Generation) _checked;
+    private ReceivedWatermarkProbe? _pendingWatermarkProbe;
+    private (AccessPolicy? Policy, long Generation) _lastAccessCheck;
     private volatile uint _maxMessageBytes = uint.MaxValue;
     private bool _acceptsZstd;
 
     // Null if the follower sends no acknowledgements, as in version 1.0.0-rc.1.
     private volatile StreamPacer? _pacer;
 
-    public bool HasDueTables => _due.Count > 0;
+    public bool HasQueuedTables => _sendQueue.Count > 0;
 
-    public bool CanSend => HasDueTables && _pacer is not { Window.HasRoom: false };
+    public bool CanSend => HasQueuedTables && _pacer is not { Window.CanSend: false };
 
     /// <summary>
     /// Processes a follower's request: adds and removes subscriptions, and adds flow-control credit. If the request also asks for freshness
     /// watermarks, the caller handles that part.
     /// </summary>
-    public void Take(FollowRequest request)
+    public void HandleRequest(FollowRequest request)
     {
         if (request.MaxMessageBytes > 0)
             _maxMessageBytes = request.MaxMessageBytes;
         _acceptsZstd |= request.AcceptsZstd;
         if (request.HasAcknowledged)
         {
-            (_pacer ??= new StreamPacer(call.Memory, time)).Acknowledge(request.Acknowledged);
-            _work.Writer.TryWrite(true);
+            (_pacer ??= new StreamPacer(call.ReplyMemory, time)).Acknowledge(request.Acknowledged);
+            _wakeups.Writer.TryWrite(true);
         }
 
-        foreach (Subscribe wanted in request.Subscribe)
+        foreach (Subscribe subscribe in request.Subscribe)
         {
-            Subscription added = new(wanted.Id, wanted.Credit, _pacer, _acceptsZstd, MarkDue);
-            if (_subscriptions.ContainsKey(wanted.Id))
+            FollowerSubscription subscription = new(subscribe.Id, subscribe.Credit, _pacer, _acceptsZstd, Enqueue);
+            if (_subscriptions.ContainsKey(subscribe.Id))
                 throw ServerError.Invalid(
-                    $"cannot add subscription {wanted.Id}: that id is already in use on this stream").ToException();
-            limit.Take(_identity);
-            _subscriptions[wanted.Id] = added;
+                    $"cannot add subscription {subscribe.Id}: that id is already in use on this stream").ToException();
+            limit.Acquire(_followerSiteName);
+            _subscriptions[subscribe.Id] = subscription;
             // Limit the subscriptions to this node's number of tables, plus a margin. Fail only the excess subscription and not the whole
             // stream, because a follower can legitimately know more tables than this node.
-            if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
-                added.Fail(ServerError.Unavailable(
-                    $"cannot replicate this table yet: the upstream node has only {gate.TableCount} tables, "
+            if (_subscriptions.Count > tableFeeds.TableCount + MaxExtraSubscriptions)
+                subscription.Fail(ServerError.Unavailable(
+                    $"cannot replicate this table yet: the upstream node has only {tableFeeds.TableCount} tables, "
                         + "and the follower site has asked for many more. The upstream node may still be catching up; "
                         + "if this persists, check `regatta status` at the upstream site for missing tables"));
             else
-                added.Open(call, wanted.From ?? new ReplicateRequest(), wanted.Received, gate, feeds);
+                subscription.Open(call, subscribe.From ?? new ReplicateRequest(), subscribe.Received, tableFeeds, feeds);
         }
 
         foreach (Credit credit in request.Credits)
@@ -87,17 +88,17 @@ internal sealed class FollowerStream(
     }
 
     /// <summary>Schedules the answer to a probe (a request for watermarks), replacing any earlier probe that is still unanswered.</summary>
-    public void Answer(ReceivedProbe probe)
+    public void SetPendingProbe(ReceivedWatermarkProbe probe)
     {
-        Volatile.Write(ref _probe, probe);
-        _work.Writer.TryWrite(true);
+        Volatile.Write(ref _pendingWatermarkProbe, probe);
+        _wakeups.Writer.TryWrite(true);
     }
 
-    public ValueTask<bool> WaitForWorkAsync(CancellationToken ending)
+    public ValueTask<bool> WaitForWorkAsync(CancellationToken cancellationToken)
     {
-        if (_pacer is { Sender: { IsClosed: true } closed } pacer)
+        if (_pacer is { CurrentSender: { IsClosed: true } closed } pacer)
             pacer.EndTurn(closed);
-        return CanSend ? ValueTask.FromResult(true) : _work.Reader.ReadAsync(ending);
+        return CanSend ? ValueTask.FromResult(true) : _wakeups.Reader.ReadAsync(cancellationToken);
     }
 
     /// <summary>
@@ -107,33 +108,33 @@ internal sealed class FollowerStream(
     public Watermarks? NextWatermarks()
     {
         _reauthorize();
-        if (Interlocked.Exchange(ref _probe, null) is not { } probe)
+        if (Interlocked.Exchange(ref _pendingWatermarkProbe, null) is not { } probe)
             return null;
         AccessPolicy policy = rules.Policy;
-        if (ReferenceEquals(policy, _checked.Policy) && probe.Round.Generation == _checked.Generation)
-            return _sent.Changes(probe);
+        if (ReferenceEquals(policy, _lastAccessCheck.Policy) && probe.Round.TableSetGeneration == _lastAccessCheck.Generation)
+            return _sentWatermarks.NextDelta(probe);
 
         // The rules or tables have changed. Recheck all subscriptions, so that idle ones also end if they are no longer allowed.
-        _checked = (policy, probe.Round.Generation);
-        foreach ((_, Subscription subscription) in _subscriptions)
-            MarkDue(subscription);
-        return _sent.Reselect(probe, access.TablesOf(call));
+        _lastAccessCheck = (policy, probe.Round.TableSetGeneration);
+        foreach ((_, FollowerSubscription subscription) in _subscriptions)
+            Enqueue(subscription);
+        return _sentWatermarks.ReselectTables(probe, access.GetTableFilter(call));
     }
 
-    /// <summary>Adds pending table updates to the message. Stops when the message is full.</summary>
     public void AddUpdates(FollowResponse message)
     {
         int bytes = message.CalculateSize();
-        int fullBytes = Math.Min(FullBytes, bytes + (_pacer?.Window.ChunkBytes ?? FullBytes));
+        int targetBytes = Math.Min(TargetMessageBytes, bytes + (_pacer?.Window.ChunkBytes ?? TargetMessageBytes));
         // The follower's message limit counts uncompressed bytes, and the pacer those on the link.
-        long saved = 0;
-        for (int left = _due.Count; left > 0 && bytes + saved < fullBytes && TakeDue() is { } subscription; left--)
+        long savedBytes = 0;
+        for (int remaining = _sendQueue.Count; remaining > 0 && bytes + savedBytes < targetBytes && TryDequeue() is { } subscription;
+            remaining--)
         {
-            if (subscription.Next(mostBytes: _maxMessageBytes - (2L * FullBytes)) is not { } update)
+            if (subscription.NextUpdate(maxBytes: _maxMessageBytes - (2L * TargetMessageBytes)) is not { } update)
                 continue;
             message.Updates.Add(update);
             bytes += update.CalculateSize();
-            saved += LinkCompression.SavedBytes(update);
+            savedBytes += LinkCompression.SavedBytes(update);
             if (update.State is not { ErrorResponse: null })
                 Remove(update.Id);
         }
@@ -148,43 +149,43 @@ internal sealed class FollowerStream(
             Remove(id);
     }
 
-    private void MarkDue(Subscription subscription)
+    private void Enqueue(FollowerSubscription subscription)
     {
-        lock (_due)
+        lock (_sendQueue)
         {
-            if (subscription.Place is not null || subscription.IsClosed)
+            if (subscription.SendQueueNode is not null || subscription.IsClosed)
                 return;
-            subscription.Place = subscription.IsCatalogue ? _due.AddFirst(subscription) : _due.AddLast(subscription);
+            subscription.SendQueueNode = subscription.IsCatalogue ? _sendQueue.AddFirst(subscription) : _sendQueue.AddLast(subscription);
         }
 
-        _work.Writer.TryWrite(true);
+        _wakeups.Writer.TryWrite(true);
     }
 
-    private Subscription? TakeDue()
+    private FollowerSubscription? TryDequeue()
     {
-        lock (_due)
+        lock (_sendQueue)
         {
-            if (_due.First?.Value is not { } first)
+            if (_sendQueue.First?.Value is not { } first)
                 return null;
-            _due.RemoveFirst();
-            first.Place = null;
+            _sendQueue.RemoveFirst();
+            first.SendQueueNode = null;
             return first;
         }
     }
 
     private void Remove(ulong id)
     {
-        if (!_subscriptions.TryRemove(id, out Subscription? removed))
+        if (!_subscriptions.TryRemove(id, out FollowerSubscription? removed))
             return;
-        limit.Release(_identity);
+        limit.Release(_followerSiteName);
         removed.Close();
-        lock (_due)
+        lock (_sendQueue)
         {
-            if (removed.Place is { } place)
-                _due.Remove(place);
+            if (removed.SendQueueNode is { } queueNode)
+                _sendQueue.Remove(queueNode);
         }
 
         // The subscription may have had the turn, which only the sending task can pass on.
-        _work.Writer.TryWrite(true);
+        _wakeups.Writer.TryWrite(true);
     }
 }

@@ -13,15 +13,15 @@ namespace Regatta.Server.Sites.Feed;
 internal static class LinkCompression
 {
     /// <summary>Less than this fills only a packet or two, and is sent as it is.</summary>
-    public const int MinBytes = 2 << 10;
+    public const int MinBytesToCompress = 2 << 10;
 
     // Frames are independent. So a batch that has grown still begins with the same frames, and an interrupted transfer can resume.
     private const int FrameBytes = 64 << 10;
 
-    private const int Level = 1;
+    private const int ZstdLevel = 1;
 
     /// <summary>Returns the zstd frames. Null if the data is small, or as soon as the frames so far save less than an eighth.</summary>
-    public static ByteString? TryCompress(ReadOnlySpan<byte> data) => data.Length < MinBytes ? null : TryWriteFrames(data);
+    public static ByteString? TryCompress(ReadOnlySpan<byte> data) => data.Length < MinBytesToCompress ? null : TryWriteFrames(data);
 
     /// <summary>Decompresses straight into the result, so the window that a frame asks for is never allocated.</summary>
     /// <param name="length">The uncompressed length that the sender states.</param>
@@ -36,7 +36,7 @@ internal static class LinkCompression
                 throw Invalid($"its frames do not state a length of {length} bytes");
             byte[] data = GC.AllocateUninitializedArray<byte>((int)length);
             using Decompressor zstd = new();
-            return zstd.Unwrap(frames.Span, data.AsSpan()) == length ? WireBytes.Bytes(data) : throw Invalid("it ends early");
+            return zstd.Unwrap(frames.Span, data.AsSpan()) == length ? WireBytes.Wrap(data) : throw Invalid("it ends early");
         }
         catch (ZstdException e)
         {
@@ -55,7 +55,7 @@ internal static class LinkCompression
 
     private static ByteString? TryWriteFrames(ReadOnlySpan<byte> data)
     {
-        using Compressor zstd = new(Level);
+        using Compressor zstd = new(ZstdLevel);
         zstd.SetParameter(ZSTD_cParameter.ZSTD_c_checksumFlag, 1);
         byte[] frame = ArrayPool<byte>.Shared.Rent(Compressor.GetCompressBound(Math.Min(data.Length, FrameBytes)));
         try
@@ -64,15 +64,15 @@ internal static class LinkCompression
             int written = 0;
             for (int read = 0; read < data.Length;)
             {
-                ReadOnlySpan<byte> next = data.Slice(read, Math.Min(FrameBytes, data.Length - read));
-                int length = zstd.Wrap(next, frame.AsSpan());
-                (read, written) = (read + next.Length, written + length);
+                ReadOnlySpan<byte> chunk = data.Slice(read, Math.Min(FrameBytes, data.Length - read));
+                int length = zstd.Wrap(chunk, frame.AsSpan());
+                (read, written) = (read + chunk.Length, written + length);
                 if (written > read - (read / 8))
                     return null;
                 frames.Add(frame[..length]);
             }
 
-            return WireBytes.Bytes(frames is [var only] ? only : Concat(frames, written));
+            return WireBytes.Wrap(frames is [var only] ? only : Concat(frames, written));
         }
         finally
         {
@@ -82,15 +82,15 @@ internal static class LinkCompression
 
     private static byte[] Concat(List<byte[]> frames, int length)
     {
-        byte[] all = GC.AllocateUninitializedArray<byte>(length);
+        byte[] result = GC.AllocateUninitializedArray<byte>(length);
         int offset = 0;
         foreach (byte[] frame in frames)
         {
-            frame.CopyTo(all, offset);
+            frame.CopyTo(result, offset);
             offset += frame.Length;
         }
 
-        return all;
+        return result;
     }
 
     private static InvalidDataException Invalid(string reason) => new($"the upstream site sent invalid compressed data: {reason}");

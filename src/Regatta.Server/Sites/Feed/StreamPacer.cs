@@ -10,56 +10,54 @@ namespace Regatta.Server.Sites.Feed;
 /// large batch. Large batches go out in parts. They take turns, so a stream keeps at most one in memory.
 /// </summary>
 /// <remarks>The stream's receiving task calls <see cref="Acknowledge"/>. Only its sending task uses the other members.</remarks>
-internal sealed class StreamPacer(IReplyMemory memory, TimeProvider time)
+internal sealed class StreamPacer(IReplyMemoryBudget memory, TimeProvider time)
 {
     private readonly ConcurrentQueue<(ulong Sequence, SentChunk Chunk)> _unacknowledged = new();
 
     // The subscriptions whose next batch is large. The first one has the turn.
-    private readonly List<Subscription> _turns = [];
+    private readonly List<FollowerSubscription> _largeBatchSenders = [];
 
-    private ulong _sequence;
-    private int _unnumberedBytes;
+    private ulong _lastSequence;
+    private int _bytesSinceLastSequence;
 
     public TransferWindow Window { get; } = new(time);
 
-    /// <summary>The subscription whose turn it is to send a large batch, if any.</summary>
-    public Subscription? Sender => _turns.Count > 0 ? _turns[0] : null;
+    public FollowerSubscription? CurrentSender => _largeBatchSenders.Count > 0 ? _largeBatchSenders[0] : null;
 
-    public bool IsLarge(EncodedChanges batch) => batch.Commands.Length > Math.Max(Window.ChunkBytes, IReplyMemory.Small);
+    public bool IsLarge(EncodedChanges batch) => batch.Commands.Length > Math.Max(Window.ChunkBytes, IReplyMemoryBudget.MaxUnreservedBytes);
 
-    public bool IsWaiting(Subscription subscription) => _turns.IndexOf(subscription) > 0;
+    public bool IsWaiting(FollowerSubscription subscription) => _largeBatchSenders.IndexOf(subscription) > 0;
 
     /// <summary>Takes the turn, or queues for it. A queued subscription is woken when its turn has come.</summary>
-    public bool TryTakeTurn(Subscription subscription)
+    public bool TryTakeTurn(FollowerSubscription subscription)
     {
-        if (Sender != subscription)
-            _turns.Add(subscription);
-        return Sender == subscription;
+        if (CurrentSender != subscription)
+            _largeBatchSenders.Add(subscription);
+        return CurrentSender == subscription;
     }
 
     /// <summary>Reserves the port's memory for a batch until the turn ends.</summary>
-    public bool TryReserve(EncodedChanges batch) => memory.TryTakeReply(batch.Commands.Length);
+    public bool TryReserve(EncodedChanges batch) => memory.TryReserve(batch.Commands.Length);
 
-    /// <summary>Passes the turn on, if the subscription has it.</summary>
-    public void EndTurn(Subscription subscription)
+    public void EndTurn(FollowerSubscription subscription)
     {
-        if (Sender != subscription)
+        if (CurrentSender != subscription)
             return;
-        _turns.RemoveAt(0);
-        _turns.RemoveAll(static waiting => waiting.IsClosed);
-        memory.TrimReply(0);
-        Sender?.Wake();
+        _largeBatchSenders.RemoveAt(0);
+        _largeBatchSenders.RemoveAll(static waiting => waiting.IsClosed);
+        memory.TrimReservation(0);
+        CurrentSender?.Wake();
     }
 
     /// <summary>Counts a message that is about to be sent. Small messages share one acknowledgement.</summary>
     public void RecordSend(FollowResponse message, int bytes)
     {
-        _unnumberedBytes += bytes;
-        if (_unnumberedBytes < Window.ChunkBytes / 2)
+        _bytesSinceLastSequence += bytes;
+        if (_bytesSinceLastSequence < Window.ChunkBytes / 2)
             return;
-        message.Sequence = ++_sequence;
-        _unacknowledged.Enqueue((_sequence, Window.RecordSend(_unnumberedBytes)));
-        _unnumberedBytes = 0;
+        message.Sequence = ++_lastSequence;
+        _unacknowledged.Enqueue((_lastSequence, Window.RecordSend(_bytesSinceLastSequence)));
+        _bytesSinceLastSequence = 0;
     }
 
     public void Acknowledge(ulong sequence)

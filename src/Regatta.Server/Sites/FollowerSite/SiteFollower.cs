@@ -18,61 +18,62 @@ namespace Regatta.Server.Sites.FollowerSite;
 internal sealed class SiteFollower
 {
     // A node that needs longer than this to reach the leader site counts as cut off.
-    private static readonly TimeSpan ReachTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan ReachabilityTimeout = TimeSpan.FromSeconds(2);
 
     // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
-    private static readonly TimeSpan AddressInterval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan AddressRefreshInterval = TimeSpan.FromSeconds(1);
 
-    /// <summary>Raised when the tables to pull (<see cref="Targets"/>) or their Raft leaders might have changed.</summary>
-    private readonly Signal _targetsChanged = new();
+    private readonly WakeAllSignal _pullTargetsChanged = new();
     private readonly TableCatalogue _catalogue;
-    private readonly ServedTables _served;
+    private readonly ServedTables _servedTables;
     private readonly SiteLeadership _leadership;
     private readonly UpstreamRoutes _routes;
-    private readonly IRemoteSites _sites;
-    private readonly IGroupHost _groups;
-    private readonly ISnapshotSource _smaller;
+    private readonly IRemoteSiteClient _remoteSites;
+    private readonly IGroupHost _groupHost;
+    private readonly ISnapshotSource _smallerOnlySnapshots;
     private readonly SitePuller _puller;
     private readonly SitePuller _goPuller;
-    private readonly PullHandover _handover;
-    private readonly GoCatalogue _goCatalogue;
-    private readonly GoLeaderSite _go;
+    private readonly PullLeadershipTransfer _leadershipTransfer;
+    private readonly GoTableListSync _goTableListSync;
+    private readonly GoLeaderSiteClient _goLeaderSite;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
     /// <summary>The epoch whose leader site this node follows, or null if the node has no upstream to pull changes from.</summary>
-    private volatile StrongBox<SiteEpoch?> _followed = new();
+    private volatile StrongBox<SiteEpoch?> _followedEpoch = new();
 
-    private ImmutableArray<Uri> _upstream;
+    private ImmutableArray<Uri> _upstreamAddresses;
 
     public SiteFollower(
         TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
-        IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, ServerOptions options, TimeProvider time,
-        IGroupHost groups, GoLeaderSite go, GoCatalogue goCatalogue, LeaderSiteSnapshots files, ILoggerFactory loggers)
+        IRemoteSiteClient sites, RevocationSafeSnapshotSource snapshots, PeerRpcClient rpc, ServerOptions options, TimeProvider time,
+        IGroupHost groups, GoLeaderSiteClient go, GoTableListSync goCatalogue, UpstreamSnapshotFetcher files, ILoggerFactory loggers)
     {
-        groups.LeaderChanged += _ => _targetsChanged.Raise();
-        (_catalogue, _served, _leadership, _routes) = (catalogue, served, leadership, routes);
-        (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
-        (_groups, _smaller) = (groups, files.Smaller);
+        groups.LeaderChanged += _ => _pullTargetsChanged.Raise();
+        (_catalogue, _servedTables, _leadership, _routes) = (catalogue, served, leadership, routes);
+        (_remoteSites, _time, _goLeaderSite, _goTableListSync) = (sites, time, go, goCatalogue);
+        (_groupHost, _smallerOnlySnapshots) = (groups, files.SmallerOnlySource);
         _logger = loggers.CreateLogger<SiteFollower>();
-        PullOptions pulling = new() { PollInterval = options.ReplicationPollInterval, WindowBytes = options.ReplicationBudgetBytes / 64 };
+        PullOptions pullOptions =
+            new() { PollInterval = options.ReplicationPollInterval, MaxBufferedBytes = options.ReplicationBudgetBytes / 64 };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
         _puller = new SitePuller(
-            () => catalogue.FollowsGoRegatta ? [] : Targets(), options.RaftNodeId, comparesHistory: true, sites, pulling, Random.Shared,
-            time, logger, snapshots);
-        // Leave out the catalogue, because Go Regatta has none. GoCatalogue polls the list of tables instead.
+            () => catalogue.FollowsGoRegatta ? [] : GetTargets(), options.RaftNodeId, comparesHistory: true, sites, pullOptions,
+            Random.Shared, time, logger, snapshots);
+        // Leave out the catalogue, because Go Regatta has none. GoTableListSync polls the list of tables instead.
         _goPuller = new SitePuller(
-            () => catalogue.FollowsGoRegatta ? Targets().Where(static target => target.Name != LeaderSiteTables.Catalogue) : [],
-            options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
-        _handover = new PullHandover(rpc, Targets, Status, new BacklogTrend(served, time), time, loggers.CreateLogger<PullHandover>());
-        Gate = new CatalogueGate(
-            () => Status(CatalogueKeys.CatalogueGroup), catalogue, leadership, rpc, options, time, loggers.CreateLogger<CatalogueGate>());
+            () => catalogue.FollowsGoRegatta ? GetTargets().Where(static target => target.Name != LeaderSiteTables.CatalogueTableName) : [],
+            options.RaftNodeId, comparesHistory: false, go, pullOptions, Random.Shared, time, logger, go);
+        _leadershipTransfer = new PullLeadershipTransfer(
+            rpc, GetTargets, GetStatus, new GrowingBacklogDetector(served, time), time, loggers.CreateLogger<PullLeadershipTransfer>());
+        PauseGate = new ReplicationPauseGate(
+            () => GetStatus(CatalogueKeys.CatalogueGroupId), catalogue, leadership, rpc, options, time,
+            loggers.CreateLogger<ReplicationPauseGate>());
     }
 
-    public CatalogueGate Gate { get; }
+    public ReplicationPauseGate PauseGate { get; }
 
-    /// <summary>Whether this node knows where to pull changes from.</summary>
-    public bool HasUpstream => _followed.Value is not null;
+    public bool HasUpstream => _followedEpoch.Value is not null;
 
     /// <summary>
     /// Runs replication until cancelled. Start it after the catalogue has applied its Raft log, and before the node serves requests.
@@ -80,22 +81,22 @@ internal sealed class SiteFollower
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
         [
             token => WorkLoop.RunAsync(
-                RefreshAsync, [_leadership.Changed, _leadership.UpstreamChanged, _served.Published], _time, _logger, token),
-            token => _puller.RunAsync(() => _targetsChanged.Next, token),
-            token => _goPuller.RunAsync(() => _targetsChanged.Next, token),
-            _handover.RunAsync,
-            Gate.RunAsync,
-            _goCatalogue.RunAsync,
+                RefreshAsync, [_leadership.Changed, _leadership.UpstreamChanged, _servedTables.TablesPublished], _time, _logger, token),
+            token => _puller.RunAsync(() => _pullTargetsChanged.Next, token),
+            token => _goPuller.RunAsync(() => _pullTargetsChanged.Next, token),
+            _leadershipTransfer.RunAsync,
+            PauseGate.RunAsync,
+            _goTableListSync.RunAsync,
         ],
         cancellationToken);
 
     /// <summary>Returns a table's replication status on this node, or null if another node pulls the table.</summary>
-    public PullStatus? Status(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.Status(groupId)
-        : groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status
-        : _goPuller.Status(groupId);
+    public PullStatus? GetStatus(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.GetStatus(groupId)
+        : groupId == CatalogueKeys.CatalogueGroupId ? _goTableListSync.Status
+        : _goPuller.GetStatus(groupId);
 
-    /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.Adopt"/>.</summary>
-    public ServerError? Adopt(long groupId)
+    /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.AdoptLeaderCopy"/>.</summary>
+    public ServerError? AdoptLeaderCopy(long groupId)
     {
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "`regatta table adopt` is not supported, because the leader site runs Go "
@@ -104,31 +105,31 @@ internal sealed class SiteFollower
             return ServerError.Precondition(
                 "`regatta table adopt` works only at a follower site, but this site is becoming the leader site after a recovery; "
                     + "see `regatta status`");
-        if (Gate.Refusal is { } refusal)
+        if (PauseGate.PauseError is { } refusal)
             return refusal;
-        if (_followed.Value is null)
+        if (_followedEpoch.Value is null)
             return ServerError.Unavailable(
                 "cannot adopt the table, because this site has not found its leader site yet; see `regatta status`");
         if (_puller.Find(groupId) is not { } puller)
             return new ServerError(ErrorKind.Unavailable,
                 "cannot adopt the table, because its replication is not running (its Raft leader may be changing); "
                     + "try again, and see `regatta status` if this persists");
-        return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
+        return puller.AdoptLeaderCopy() is { } error ? new ServerError(ErrorKind.FailedPrecondition, error) : null;
     }
 
     /// <summary>
     /// Tests whether this node could take over a table's replication, by requesting the table's next changes from the upstream.
     /// </summary>
-    public async Task<bool> ReachesAsync(string table, CancellationToken cancellationToken)
+    public async Task<bool> CanReachUpstreamAsync(string table, CancellationToken cancellationToken)
     {
-        if (Targets().FirstOrDefault(target => target.Name == table) is not { } target)
+        if (GetTargets().FirstOrDefault(target => target.Name == table) is not { } target)
             return false;
-        using TimeLimit limit = new(ReachTimeout, _time, cancellationToken);
-        for (int tries = 0; tries < _sites.UpstreamAddresses.Length; tries++)
+        using TimeLimit limit = new(ReachabilityTimeout, _time, cancellationToken);
+        for (int attempt = 0; attempt < _remoteSites.UpstreamAddresses.Length; attempt++)
         {
             try
             {
-                return await AnswersAsync(target, limit.Token);
+                return await ProbeUpstreamAsync(target, limit.Token);
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Unreachable)
             {
@@ -147,51 +148,54 @@ internal sealed class SiteFollower
     /// Returns the tables to pull. Normally these are all tables. While this site is becoming the leader site, they are only those that
     /// still lack writes of the former leader site.
     /// </summary>
-    private IEnumerable<PullTarget> Targets()
+    private IEnumerable<PullTarget> GetTargets()
     {
-        SiteEpoch epoch = _leadership.Latest;
-        if (epoch != _followed.Value)
+        SiteEpoch epoch = _leadership.LatestEpoch;
+        if (epoch != _followedEpoch.Value)
             return [];
-        IEnumerable<PullTarget> tables = _served.Snapshot.Tables
-            .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
+        IEnumerable<PullTarget> tables = _servedTables.Snapshot.Tables
+            .Where(table => !_leadership.IsLeaderSite || !(_leadership.HasEnteredEpoch(table) || _leadership.IsNewInEpoch(table)))
             .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group)
             {
                 Epoch = epoch,
-                Hold = Gate.Hold,
-                Disk = new(batch => _groups.DiskRefusal(table.Group.GroupId, batch), _catalogue.FollowsGoRegatta ? null : _smaller),
+                GetPause = PauseGate.GetPause,
+                DiskPolicy = new(batch => _groupHost.GetDiskRefusal(table.Group.GroupId, batch), _catalogue.FollowsGoRegatta
+                    ? null
+                    : _smallerOnlySnapshots),
             });
-        return _leadership.Leads
+        return _leadership.IsLeaderSite
             ? tables
-            : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
+            : tables.Prepend(
+                new PullTarget(LeaderSiteTables.CatalogueTableName, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });
     }
 
-    private Task<TimeSpan> RefreshAsync(NextChange next, CancellationToken cancellationToken)
+    private Task<TimeSpan> RefreshAsync(ChangeWaiter next, CancellationToken cancellationToken)
     {
         // While this site is becoming the leader site, it keeps pulling each table until that table has entered the new epoch.
-        bool pulls = !_leadership.Leads;
-        foreach (ServedTable table in pulls ? [] : _served.Snapshot.Tables)
-            pulls |= !_leadership.HasBegun(table, next);
-        _followed = new StrongBox<SiteEpoch?>(_routes.Connect());
-        if (_upstream != _sites.UpstreamAddresses)
+        bool isPulling = !_leadership.IsLeaderSite;
+        foreach (ServedTable table in isPulling ? [] : _servedTables.Snapshot.Tables)
+            isPulling |= !_leadership.HasEnteredEpoch(table, next);
+        _followedEpoch = new StrongBox<SiteEpoch?>(_routes.Connect());
+        if (_upstreamAddresses != _remoteSites.UpstreamAddresses)
         {
-            _upstream = _sites.UpstreamAddresses;
+            _upstreamAddresses = _remoteSites.UpstreamAddresses;
             _puller.RetryNow();
         }
 
-        _targetsChanged.Raise();
-        return Task.FromResult(pulls ? AddressInterval : Timeout.InfiniteTimeSpan);
+        _pullTargetsChanged.Raise();
+        return Task.FromResult(isPulling ? AddressRefreshInterval : Timeout.InfiniteTimeSpan);
     }
 
-    private async Task<bool> AnswersAsync(PullTarget target, CancellationToken cancellationToken)
+    private async Task<bool> ProbeUpstreamAsync(PullTarget target, CancellationToken cancellationToken)
     {
-        if (_catalogue.FollowsGoRegatta && target.Name == LeaderSiteTables.Catalogue)
+        if (_catalogue.FollowsGoRegatta && target.Name == LeaderSiteTables.CatalogueTableName)
         {
-            await _sites.TablesAsync(cancellationToken);
+            await _remoteSites.ListTablesAsync(cancellationToken);
             return true;
         }
 
         FeedPosition next = new(target.Group.Reader.Revision + 1, target.Incarnation, null) { FollowedEpoch = target.Epoch };
-        await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _go : (ILeaderSite)_sites).PullAsync(
+        await foreach (PulledItem item in (_catalogue.FollowsGoRegatta ? _goLeaderSite : (ILeaderSiteClient)_remoteSites).PullAsync(
             target.Name, next, cancellationToken))
             return item.Item is not FeedItem.Diverged;
         return true;

@@ -25,7 +25,7 @@ internal static class JoinTokenText
     public static JoinToken Parse(string text)
     {
         if (text.StartsWith(Prefix, StringComparison.Ordinal) && Decode(text[Prefix.Length..]) is { HistoryId.Length: 16 } token
-            && token.Issuers.Count > 0 && token.Issuers.All(static issuer => SiteAddress.TryRead(issuer, out _)))
+            && token.Issuers.Count > 0 && token.Issuers.All(static issuer => SiteAddress.TryParse(issuer, out _)))
             return token;
         throw new JoinException(
             "the join token is mistyped or incomplete: copy the token's whole line from the output of `regatta site invite`");

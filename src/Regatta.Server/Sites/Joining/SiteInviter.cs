@@ -21,17 +21,17 @@ namespace Regatta.Server.Sites.Joining;
 /// </summary>
 /// <remarks>See docs/design/decisions/0057.</remarks>
 internal sealed class SiteInviter(
-    TableCatalogue catalogue, AccessWriter rules, Authorizer access, JoinAuthority authority, SiteLeadership leadership, SiteNodes nodes,
-    SiteReports reports, PromotionRights rights, CallDeadlines deadlines, TimeProvider time)
+    TableCatalogue catalogue, AccessWriter rules, Authorizer access, JoinCertificateIssuer authority, SiteLeadership leadership,
+    NodeAdminClient nodes, SiteHealthQueries reports, PromotionRights rights, CallDeadlinePool deadlines, TimeProvider time)
 {
     private const int SecretBytes = 32;
-    private const int MostNodes = 5;
-    private const int MostAddresses = 32;
+    private const int MaxInvitedNodes = 5;
+    private const int MaxAddresses = 32;
 
     // The longest common name that X.509 allows.
     private const int MaxNameLength = 64;
 
-    public static readonly TimeSpan MaxTtl = TimeSpan.FromDays(1);
+    public static readonly TimeSpan MaxTokenTtl = TimeSpan.FromDays(1);
 
     /// <summary>Invites a site's nodes to join the deployment. Works only at the leader site.</summary>
     /// <returns>One join token for each node listed in the request.</returns>
@@ -39,89 +39,91 @@ internal sealed class SiteInviter(
     {
         access.AuthorizeAccessChange(call, $"{request.Site} with {request.Nodes.Count} nodes");
         access.CheckTablesToken(call);
-        access.ThrowIfOutlivesCaller(call, expires: null, "the certificate of an invited site");
-        if (Problem(request) is { } problem)
+        access.ThrowIfOutlivesCaller(call, expiresAt: null, "the certificate of an invited site");
+        if (Validate(request) is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        if (!leadership.Leads)
+        if (!leadership.IsLeaderSite)
             throw ServerError.Precondition(
                 "this node is not at the leader site, and only the leader site can invite sites: "
                     + "use a node of the leader site").ToException();
         call.AuditDetail = request.ToString();
         using CallDeadline deadline = deadlines.Start(call);
-        JoinToken common = new()
+        JoinToken template = new()
         {
             Site = request.Site,
-            HistoryId = CommandMessages.Id(catalogue.History),
-            Issuers = { await nodes.ReplicationUrlsAsync(deadline.Token) },
-            Authority = authority.Pin(),
+            HistoryId = CommandMessages.Id(catalogue.HistoryId),
+            Issuers = { await nodes.GetReplicationUrlsAsync(deadline.Token) },
+            Authority = authority.GetPinnedRoot(),
         };
-        if (common.Issuers.Count == 0 || !common.Issuers.All(IsSiteAddress))
+        if (template.Issuers.Count == 0 || !template.Issuers.All(IsSiteAddress))
             throw ServerError.Precondition(
-                $"cannot invite a site, because a node of the leader site does not advertise a valid {Scheme}:// replication address: "
-                    + $"set replication.advertise-address to {Scheme}://HOST:PORT on each node of the leader site").ToException();
+                $"cannot invite a site, because a node of the leader site does not advertise a valid {UrlScheme}:// replication address: "
+                    + $"set replication.advertise-address to {UrlScheme}://HOST:PORT on each node of the leader site").ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        string[] upstream = request.Upstream.Count > 0 ? [.. request.Upstream] : EarlierUpstream(request) ?? [.. common.Issuers];
-        common.Issuers.AddRange([.. upstream.Except(common.Issuers).Where(IsOwnBalancer)]);
-        bool hasReported = (await reports.AllAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
-        JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(common) { Secret = NewSecret() })];
+        string[] upstream = request.Upstream.Count > 0 ? [.. request.Upstream] : FindPreviousUpstream(request) ?? [.. template.Issuers];
+        template.Issuers.AddRange([.. upstream.Except(template.Issuers).Where(IsLocalLoadBalancer)]);
+        bool hasReported = (await reports.ListAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
+        JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(template) { Secret = NewSecret() })];
         await rules.ChangeAsync(
-            policy => NameObjection(request, policy, hasReported) is { } objection
-                ? throw objection.ToException()
-                : [.. request.Add ? [] : SetUp(request, policy), .. Records(request, upstream, tokens)],
+            policy => ValidateName(request, policy, hasReported) is { } error
+                ? throw error.ToException()
+                : [.. request.Add ? [] : CreateSiteOps(request, policy), .. CreateInvitationOps(request, upstream, tokens)],
             call);
         return [.. tokens.Select(JoinTokenText.Format)];
     }
 
-    private string Scheme => authority.UsesTls ? Uri.UriSchemeHttps : Uri.UriSchemeHttp;
+    private string UrlScheme => authority.UsesTls ? Uri.UriSchemeHttps : Uri.UriSchemeHttp;
 
     private static string NewSecret() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(SecretBytes));
 
-    private bool IsSiteAddress(string text) => SiteAddress.TryRead(text, out Uri? address) && address.Scheme == Scheme;
+    private bool IsSiteAddress(string text) => SiteAddress.TryParse(text, out Uri? address) && address.Scheme == UrlScheme;
 
-    private string[]? EarlierUpstream(InviteRequest request) => request.Add
-        ? catalogue.Read(AccessRecords.Read).Invitations.Of(request.Site).MaxBy(static invitation => invitation.Expires)?.Upstream
+    private string[]? FindPreviousUpstream(InviteRequest request) => request.Add
+        ? catalogue.Read(AccessRecords.Read).Invitations.ForSite(request.Site).MaxBy(static invitation => invitation.Expires)?.Upstream
         : null;
 
     /// <summary>Whether an upstream is another way to this site. A relay must not see the secret of an unused token.</summary>
-    private bool IsOwnBalancer(string upstream) => new Uri(upstream) is var address && authority.IsOwnHost(address.IdnHost)
+    private bool IsLocalLoadBalancer(string upstream) =>
+        new Uri(upstream) is var address && authority.CertificateMatchesHost(address.IdnHost)
         && !catalogue.SiteNodes().Any(node => new Uri(node.Address) == address);
 
-    private string? Problem(InviteRequest request)
+    private string? Validate(InviteRequest request)
     {
-        if (request.Site is { Length: > MaxNameLength } or ServerOptions.DefaultClusterName || TableName.Problem(request.Site) is not null)
+        if (request.Site is { Length: > MaxNameLength } or ServerOptions.DefaultClusterName || TableName.Validate(request.Site) is not null)
             return $"a site's name must be 1 to {MaxNameLength} letters, digits, '.', '_' and '-', begin with a letter or digit, "
                 + $"and not be '{ServerOptions.DefaultClusterName}'";
-        if (request.Nodes.Count is 0 or > MostNodes || request.Nodes.Any(static node =>
-            node.Hosts.Count is 0 or > MostAddresses || node.Hosts.Any(static host => Uri.CheckHostName(host) == UriHostNameType.Unknown)))
-            return $"nodes must be 1 to {MostNodes} host names or addresses, without ports or wildcards";
-        if (request.Upstream.Count > MostAddresses || !request.Upstream.All(IsSiteAddress))
-            return $"upstream must be up to {MostAddresses} replication addresses, as {Scheme}://HOST:PORT";
-        if (request.TtlMs == 0 || request.TtlMs > MaxTtl.TotalMilliseconds)
+        if (request.Nodes.Count is 0 or > MaxInvitedNodes || request.Nodes.Any(static node =>
+            node.Hosts.Count is 0 or > MaxAddresses || node.Hosts.Any(static host => Uri.CheckHostName(host) == UriHostNameType.Unknown)))
+            return $"nodes must be 1 to {MaxInvitedNodes} host names or addresses, without ports or wildcards";
+        if (request.Upstream.Count > MaxAddresses || !request.Upstream.All(IsSiteAddress))
+            return $"upstream must be up to {MaxAddresses} replication addresses, as {UrlScheme}://HOST:PORT";
+        if (request.TtlMs == 0 || request.TtlMs > MaxTokenTtl.TotalMilliseconds)
             return "ttl must be from 1ms to 24h";
         if (request.Add && (request.Forward || request.Tables.Count > 0))
             return "--add cannot set tables or rights, because an added node has the tables and rights of its site: change them with "
                 + "`regatta limit set` and `regatta access grant`";
-        return request.Tables.Count > 0 ? new Placement(request.Site, [.. request.Tables]).Problem() : null;
+        return request.Tables.Count > 0 ? new Placement(request.Site, [.. request.Tables]).Validate() : null;
     }
 
     /// <param name="hasReported">Whether a site with the requested name already appears in the list of sites.</param>
-    private ServerError? NameObjection(InviteRequest request, AccessPolicy policy, bool hasReported)
+    private ServerError? ValidateName(InviteRequest request, AccessPolicy policy, bool hasReported)
     {
         string name = request.Site;
-        InvitationRecord[] earlier = [.. policy.Invitations.Of(name)];
+        InvitationRecord[] invitations = [.. policy.Invitations.ForSite(name)];
         if (request.Add)
-            return earlier.Length > 0 || IsKnownOnlyByRules(name, policy) ? null : ServerError.NotFound(
+            return invitations.Length > 0 || IsKnownOnlyByRules(name, policy) ? null : ServerError.NotFound(
                 $"--add works only for invited sites, and '{name}' has not been invited; check the name, or omit --add for a new site");
-        if (earlier.Any(static record => record.AwaitsAdmission))
-            return new ServerError(ErrorKind.AlreadyExists, $"{SiteInvitations.NotAdmitted(name)}. For a node without its key, use --add");
-        if (earlier.Length == 0 && IsKnownOnlyByRules(name, policy))
+        if (invitations.Any(static record => record.AwaitsAdmission))
+            return new ServerError(
+                ErrorKind.AlreadyExists, $"{SiteInvitations.NotAdmittedMessage(name)}. For a node without its key, use --add");
+        if (invitations.Length == 0 && IsKnownOnlyByRules(name, policy))
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the name '{name}' is taken by a rule for a site: use --add to invite nodes with that site's rights and tables");
-        if (earlier.Any(static one => one.KeyHash.Length > 0))
+        if (invitations.Any(static record => record.KeyHash.Length > 0))
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the site '{name}' has already joined: use --add to add a node to it. "
                     + $"To replace the whole site, run `regatta site forget {name}` first");
-        return earlier.Length == 0 && ((hasReported && !policy.IsForgotten(name)) || Identities(policy).Contains(name))
+        return invitations.Length == 0 && ((hasReported && !policy.IsSiteForgotten(name)) || NamesInUse(policy).Contains(name))
             ? new ServerError(ErrorKind.AlreadyExists,
                 $"the name '{name}' is taken (sites, identities and groups share one namespace): "
                     + $"choose another name. To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
@@ -134,50 +136,52 @@ internal sealed class SiteInviter(
     /// </summary>
     private bool IsKnownOnlyByRules(string name, AccessPolicy policy)
     {
-        AccessPolicy others = policy with
+        AccessPolicy withoutSiteRules = policy with
         {
             Rules = policy.Rules.RemoveAll(rule =>
-                rule.Who == AccessRule.GroupPrefix + name && (rule.Rights & ~AccessRights.Forward) == AccessRights.Follow),
+                rule.Principal == AccessRule.GroupPrefix + name && (rule.Rights & ~AccessRights.Forward) == AccessRights.Follow),
         };
-        return others.Rules.Length < policy.Rules.Length && !policy.IsForgotten(name) && !Identities(others).Contains(name);
+        return withoutSiteRules.Rules.Length < policy.Rules.Length && !policy.IsSiteForgotten(name)
+            && !NamesInUse(withoutSiteRules).Contains(name);
     }
 
     /// <summary>
     /// Lists the identity and group names that are already in use. A new site must not take one, or it would inherit that name's rights.
     /// </summary>
-    private IEnumerable<string?> Identities(AccessPolicy policy) =>
+    private IEnumerable<string?> NamesInUse(AccessPolicy policy) =>
     [
-        .. policy.Rules.Select(static rule => rule.Who.Replace(AccessRule.GroupPrefix, "", StringComparison.Ordinal)),
+        .. policy.Rules.Select(static rule => rule.Principal.Replace(AccessRule.GroupPrefix, "", StringComparison.Ordinal)),
         .. policy.Tokens.Values,
         .. catalogue.AllSiteNodes().SelectMany(static node => (string?[])[node.SiteName, node.Who, .. node.Groups ?? []]),
-        .. rights.Own is { } own ? own.Groups.Add(own.Name) : [],
+        .. rights.LocalIdentity is { } identity ? identity.Groups.Add(identity.Name) : [],
     ];
 
-    private IEnumerable<TxnOp> SetUp(InviteRequest request, AccessPolicy policy)
+    private IEnumerable<TxnOp> CreateSiteOps(InviteRequest request, AccessPolicy policy)
     {
-        foreach (TxnOp unused in policy.Invitations.Revoke(request.Site))
-            yield return unused;
+        foreach (TxnOp revocation in policy.Invitations.Revoke(request.Site))
+            yield return revocation;
         if (request.Tables.Count > 0)
-            yield return AccessRecords.Put(new Placement(request.Site, [.. request.Tables]));
-        else if (policy.Placements.GetValueOrDefault(request.Site)?.FormerTables is { } former && !former.Contains(AccessRule.AllTables))
-            yield return AccessRecords.Put(new Placement(request.Site, former));
-        else if (policy.IsForgotten(request.Site))
-            yield return TableCatalogue.Delete(AccessRecords.KeyOfPlacement(request.Site));
+            yield return AccessRecords.PutOp(new Placement(request.Site, [.. request.Tables]));
+        else if (policy.PlacementsBySitePattern.GetValueOrDefault(request.Site)?.FormerTables is { } former
+            && !former.Contains(AccessRule.AllTables))
+            yield return AccessRecords.PutOp(new Placement(request.Site, former));
+        else if (policy.IsSiteForgotten(request.Site))
+            yield return TableCatalogue.Delete(AccessRecords.PlacementKey(request.Site));
         // Skip the site's access rule in two cases. If there are no rules yet, adding the first would lock everybody else out. Without TLS,
         // the site has no identity for a rule to name.
-        if (policy.IsOpen || !authority.UsesTls)
+        if (policy.IsUnrestricted || !authority.UsesTls)
             yield break;
         AccessRule rule = new(
             AccessRule.GroupPrefix + request.Site, AccessRule.AllTables, ByteString.Empty,
             AccessRights.Follow | (request.Forward ? AccessRights.Forward : AccessRights.None));
-        yield return new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false);
+        yield return new TxnOp.Put(AccessRecords.RuleKey(rule), AccessRecords.Encode(rule), WantPrevious: false);
     }
 
-    private IEnumerable<TxnOp> Records(InviteRequest request, string[] upstream, JoinToken[] tokens)
+    private IEnumerable<TxnOp> CreateInvitationOps(InviteRequest request, string[] upstream, JoinToken[] tokens)
     {
         DateTimeOffset expires = time.GetUtcNow().AddMilliseconds(request.TtlMs);
         return request.Nodes.Zip(tokens, (node, token) => new TxnOp.Put(
-            AccessRecords.KeyOfInvitation(AccessRecords.HashOf(token.Secret)),
+            AccessRecords.InvitationKey(AccessRecords.HashToken(token.Secret)),
             AccessRecords.Encode(new InvitationRecord(
                 AccessRecords.CurrentFormat, request.Site, [.. node.Hosts], upstream, expires, catalogue.RecoveryRevision, KeyHash: "")),
             WantPrevious: false));

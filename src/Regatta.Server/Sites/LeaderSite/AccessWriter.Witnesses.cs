@@ -15,8 +15,8 @@ internal sealed partial class AccessWriter
             return;
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
         ILookup<string, SiteNodeRecord> nodes = catalogue.SiteNodes().ToLookup(static node => node.Name);
-        Poll? votes = renewal.Poll is { Quorum: not null } poll ? poll : null;
-        if (Suffices(before) && !Suffices(after))
+        WitnessPoll? votes = renewal.CurrentPoll is { QuorumTimestamps: not null } poll ? poll : null;
+        if (CanKeepLease(before) && !CanKeepLease(after))
         {
             (string cause, string remedy) = LeaderMayVote(after)
                 ? ("too few reachable witnesses could vote", "Choose other witnesses with `regatta site witnesses`")
@@ -28,18 +28,18 @@ internal sealed partial class AccessWriter
                 .ToException();
         }
 
-        bool Suffices(AccessPolicy policy) =>
+        bool CanKeepLease(AccessPolicy policy) =>
             LeaderMayVote(policy)
             && set.HasMajority(site => nodes[site.Name].Any(node => MayVote(policy, node))
                 && (votes is null || site.HasMajority(votes.HasGranted)));
 
         bool LeaderMayVote(AccessPolicy policy) =>
-            catalogue.SiteNodes().Where(node => node.Site == leadership.Site).All(node => MayVote(policy, node));
+            catalogue.SiteNodes().Where(node => node.Site == leadership.SiteId).All(node => MayVote(policy, node));
 
         static bool MayVote(AccessPolicy policy, SiteNodeRecord node) =>
-            !policy.IsForgotten(node.Name) && !policy.IsForgotten(node.Site.ToString("N")) && (node.Who is null
-                || (SitePlacements.IdentityOf(node) is var site && policy.LimitOf(site) is null
-                    && (policy.IsOpen
+            !policy.IsSiteForgotten(node.Name) && !policy.IsSiteForgotten(node.Site.ToString("N")) && (node.Who is null
+                || (SitePlacements.IdentityOf(node) is var site && policy.FindPlacement(site) is null
+                    && (policy.IsUnrestricted
                         || (policy.Grants(site, AccessRights.Follow) && policy.Grants(node.ProvenIdentity, AccessRights.Promote)))));
     }
 }

@@ -14,12 +14,13 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// Commits changes of the access rules and tokens at the leader site. Refuses a change that would lock the administrators out, or would
 /// endanger a promotion or the site's lease. Thread-safe.
 /// </summary>
-/// <param name="ownKeys">Returns the hashes of the keys in this node's certificates.</param>
+/// <param name="getLocalKeyHashes">Returns the hashes of the keys in this node's certificates.</param>
 internal sealed partial class AccessWriter(
-    TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, WriteGate gate, CallDeadlines deadlines,
-    ServedTables served, SiteLease lease, LeaseRenewal renewal, Func<IEnumerable<string>> ownKeys)
+    TableCatalogue catalogue, AccessPolicyCache control, Authorizer access, SiteLeadership leadership, WriteGate gate,
+    CallDeadlinePool deadlines, ServedTables served, WitnessLease lease, WitnessLeaseRenewer renewal,
+    Func<IEnumerable<string>> getLocalKeyHashes)
 {
-    private static readonly ServerError Elsewhere =
+    private static readonly ServerError NotLeaderSite =
         new(ErrorKind.FailedPrecondition,
             "this node is not at the leader site, so it cannot change access rules, tokens or sites; use a node of the leader site");
 
@@ -29,18 +30,18 @@ internal sealed partial class AccessWriter(
     /// </summary>
     /// <remarks>
     /// After a forced promotion, this site might have missed some revocations. Without this call, they would be lost when the calling site
-    /// replaces its catalogue with ours. See <see cref="Revocations"/>.
+    /// replaces its catalogue with ours. See <see cref="RevocationReplay"/>.
     /// </remarks>
-    public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
+    public async Task<RevokeResponse> ReplayRevocationsAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
         access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
-        bool isTrusted = access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote));
+        bool isTrusted = access.Allows(call, RequiredAccess.ForSite(AccessRights.Promote));
         RevokeResponse reply = new();
         reply.Revision = (ulong)await ChangeAsync(
             policy =>
             {
-                reply.HasNoRules = policy.IsOpen;
-                TxnOp[] changes = Revocations.Repeat(revocations, catalogue.Group.Reader, policy);
+                reply.HasNoRules = policy.IsUnrestricted;
+                TxnOp[] changes = RevocationReplay.Reapply(revocations, catalogue.Group.Reader, policy);
                 reply.Ignored = isTrusted ? 0 : (uint)changes.Length;
                 return isTrusted ? changes : [];
             },
@@ -50,7 +51,7 @@ internal sealed partial class AccessWriter(
 
     public void ThrowIfLockedOut(ImmutableArray<AccessRule> rules, Call call)
     {
-        if (AccessPolicy.LockOut(rules, access.CallerOf(call)) is { } lockOut)
+        if (AccessPolicy.CheckAdminLockout(rules, access.GetCaller(call)) is { } lockOut)
             throw lockOut.ToException();
     }
 
@@ -61,28 +62,31 @@ internal sealed partial class AccessWriter(
     private void ThrowIfHandoverIsAtRisk(AccessPolicy before, TxnOp[] changes)
     {
         if (catalogue.Epoch is not { Number: > 0, IsForced: false } epoch
-            || catalogue.Read().Tables.FirstOrDefault(IsAwaited) is not { } awaited)
+            || catalogue.Read().Tables.FirstOrDefault(IsHandoverPending) is not { } pending)
             return;
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
-        if (catalogue.SiteNodes().FirstOrDefault(node => node.Site == epoch.By && Loses(SitePlacements.IdentityOf(node))) is { } former)
+        if (catalogue.SiteNodes()
+            .FirstOrDefault(node => node.Site == epoch.PromotedBy && LosesTables(SitePlacements.IdentityOf(node))) is { } former)
         {
-            string remedy = served.Snapshot.Faults.ContainsKey(awaited.Name)
+            string remedy = served.Snapshot.Faults.ContainsKey(pending.Name)
                 ? "This node cannot open the table to check for those writes: use another node, or delete the table if you do not need it"
                 : "Wait until the promotion has finished, or give up the missing writes with `regatta site promote --force`";
             throw ServerError.Precondition(
                 $"cannot yet limit which tables the former leader site '{former.SiteName}' may store: "
                     + "that site would erase its other tables, "
-                    + $"and its last writes (for example, to table '{awaited.Name}') may not have reached this site; nothing was changed. "
+                    + $"and its last writes (for example, to table '{pending.Name}') may not have reached this site; nothing was changed. "
                     + remedy).ToException();
         }
 
-        bool IsAwaited(CatalogueTable listed) =>
-            !leadership.HasCreated(listed.Number) && (served.Snapshot.Find(listed.Name) is not { } table || !leadership.HasBegun(table));
+        bool IsHandoverPending(CatalogueTable entry) =>
+            !leadership.HasCreatedTable(entry.IncarnationNumber)
+            && (served.Snapshot.Find(entry.Name) is not { } table || !leadership.HasEnteredEpoch(table));
 
-        bool Loses(Caller site) => after.LimitOf(site) is { } limit && !(before.LimitOf(site) is { } had && limit.Includes(had));
+        bool LosesTables(Caller site) =>
+            after.FindPlacement(site) is { } limit && !(before.FindPlacement(site) is { } oldLimit && limit.Includes(oldLimit));
     }
 
-    public AccessPolicy Policy()
+    public AccessPolicy ReadPolicy()
     {
         using ITableView view = catalogue.Group.Reader.OpenView();
         return AccessRecords.Read(view);
@@ -91,37 +95,37 @@ internal sealed partial class AccessWriter(
     /// <summary>
     /// Changes the access rules or tokens in one transaction, and returns the catalogue's revision. Throws unless this is the leader site.
     /// </summary>
-    /// <param name="changes">Computes the operations from the current rules and tokens. Called again after a concurrent change.</param>
-    public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
+    /// <param name="planChanges">Computes the operations from the current rules and tokens. Called again after a concurrent change.</param>
+    public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> planChanges, Call call)
     {
         gate.ThrowIfHoldingWrites();
-        if (!leadership.Leads)
-            throw Elsewhere.ToException();
+        if (!leadership.IsLeaderSite)
+            throw NotLeaderSite.ToException();
         using CallDeadline deadline = deadlines.Start(call);
         while (true)
         {
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
             // Read the version before the rules, so that a change in between makes the transaction fail.
-            PointRead version = catalogue.Group.Reader.Get(AccessRecords.VersionKey, withValue: false);
-            AccessPolicy policy = Policy();
-            TxnOp[] wanted = changes(policy);
-            if (wanted.Length == 0)
+            PointReadResult version = catalogue.Group.Reader.Get(AccessRecords.RulesVersionKey, withValue: false);
+            AccessPolicy policy = ReadPolicy();
+            TxnOp[] ops = planChanges(policy);
+            if (ops.Length == 0)
                 return catalogue.Group.Reader.Revision;
             if (!call.IsFromSite)
-                ThrowIfCredentialsAreAtRisk(policy, wanted, call);
-            ThrowIfHandoverIsAtRisk(policy, wanted);
-            ThrowIfLeaseIsAtRisk(policy, wanted);
-            Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,
-                version.Found ? version.Header.ModRevision : 0);
+                ThrowIfCredentialsAreAtRisk(policy, ops, call);
+            ThrowIfHandoverIsAtRisk(policy, ops);
+            ThrowIfLeaseIsAtRisk(policy, ops);
+            Compare unchanged = new(KeyRange.Single(AccessRecords.RulesVersionKey), CompareOperator.Equal, CompareTarget.ModRevision,
+                default, version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
-                [unchanged], [new TxnOp.Put(AccessRecords.VersionKey, Array.Empty<byte>(), WantPrevious: false), .. wanted], []);
-            ProposalOutcome outcome = await gate.ConfirmAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
-            if (outcome.Result is not TxnResult changed)
-                throw Failures.Proposal(outcome, deadline);
-            if (changed.Succeeded)
+                [unchanged], [new TxnOp.Put(AccessRecords.RulesVersionKey, Array.Empty<byte>(), WantPrevious: false), .. ops], []);
+            ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
+            if (outcome.Result is not TxnResult result)
+                throw RaftErrors.FromProposal(outcome, deadline);
+            if (result.Succeeded)
             {
-                Renew();
-                return changed.Revision;
+                ReloadPolicy();
+                return result.Revision;
             }
         }
     }
@@ -129,7 +133,7 @@ internal sealed partial class AccessWriter(
     /// <summary>
     /// Reloads the rules after a change. If that fails, the error tells the caller that the change was applied nevertheless.
     /// </summary>
-    private void Renew()
+    private void ReloadPolicy()
     {
         try
         {

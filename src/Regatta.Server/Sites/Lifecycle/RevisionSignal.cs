@@ -8,16 +8,16 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// </summary>
 internal sealed class RevisionSignal
 {
-    private long _reached;
+    private long _revision;
     private volatile bool _isClosed;
 
-    public Signal Changed { get; } = new();
+    public WakeAllSignal Changed { get; } = new();
 
-    public long Reached => Volatile.Read(ref _reached);
+    public long Revision => Volatile.Read(ref _revision);
 
     public void Set(long revision)
     {
-        Volatile.Write(ref _reached, revision);
+        Volatile.Write(ref _revision, revision);
         Changed.Raise();
     }
 
@@ -32,9 +32,9 @@ internal sealed class RevisionSignal
     /// <exception cref="TableClosedException">The signal was closed before the revision was reached.</exception>
     public async Task WaitAsync(long revision, CancellationToken cancellationToken)
     {
-        for (Task changed = Changed.Next; Reached < revision; changed = Changed.Next)
+        for (Task changed = Changed.Next; Revision < revision; changed = Changed.Next)
         {
-            if (_isClosed && Reached < revision)
+            if (_isClosed && Revision < revision)
                 throw new TableClosedException(ServerError.Stopping.Message);
             await changed.WaitAsync(cancellationToken);
         }

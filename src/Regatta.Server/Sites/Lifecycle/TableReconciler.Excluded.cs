@@ -10,13 +10,13 @@ internal sealed partial class TableReconciler
     /// <summary>
     /// Reads the list of tables and this site's placement (the tables it is allowed to have) at the same catalogue revision.
     /// </summary>
-    private CatalogueState Read()
+    private CatalogueState ReadCatalogue()
     {
-        (CatalogueState state, _placement) = catalogue.Read(view => (CatalogueState.Read(view), placements.OwnIn(view)));
-        // If this site may now store a table that was excluded, remove the table from _running so that it is reopened. Reopening resets two
-        // outdated values: whether the table has been fetched, and how stale it is.
-        foreach (ServedTable gained in served.Snapshot.Excluded.Where(table => !IsExcluded(table)))
-            _running.Remove(gained.Group.GroupId);
+        (CatalogueState state, _placement) = catalogue.Read(view => (CatalogueState.Read(view), placements.ReadLocalPlacement(view)));
+        // If this site may now store a table that was excluded, remove the table from _runningTables so that it is reopened. Reopening
+        // resets two outdated values: whether the table has been fetched, and how stale it is.
+        foreach (ServedTable gained in served.Snapshot.ExcludedByPlacement.Where(table => !IsExcluded(table)))
+            _runningTables.Remove(gained.Group.GroupId);
         return state;
     }
 
@@ -26,12 +26,13 @@ internal sealed partial class TableReconciler
     /// Marks the given tables as not yet fetched. This site is not allowed to store them, and any data left on disk must not be mistaken
     /// for a full copy, even by <c>regatta site recover</c>.
     /// </summary>
-    private void Exclude(ServedTable[] tables)
+    private void ResetInitialSync(ServedTable[] tables)
     {
         foreach (ServedTable table in tables)
-            table.Replaced = null;
-        long[] arrived = [.. tables.Select(static table => table.Group.GroupId).Where(id => arrivals.Of(id).Revision != Arrival.Unknown)];
+            table.Predecessor = null;
+        long[] arrived = [.. tables.Select(static table => table.Group.GroupId)
+            .Where(id => arrivals.Get(id).TargetRevision != InitialSyncTarget.UnknownRevision)];
         if (arrived.Length > 0)
-            arrivals.Expect(arrived, host.OnDisk);
+            arrivals.ExpectGroups(arrived, host.GroupsOnDisk);
     }
 }

@@ -7,22 +7,24 @@ namespace Regatta.Server.Sites.Lifecycle;
 internal sealed partial class TableReconciler
 {
     /// <summary>The restored tables that are still being fetched while the node serves the old tables that they replace.</summary>
-    private IEnumerable<ServedTable> Replacing => _running.Values.Where(static table => table.Replaced is not null);
+    private IEnumerable<ServedTable> PendingReplacements => _runningTables.Values.Where(static table => table.Predecessor is not null);
 
     /// <summary>
     /// Chooses an old table to serve while a restored table is still being fetched. After several restores in a row, this is the newest one
     /// that was fully fetched.
     /// </summary>
-    /// <param name="before">The tables that were open before this pass, by Raft group id.</param>
-    private async Task KeepReplacedAsync(CatalogueState state, Dictionary<long, ServedTable> before, CancellationToken cancellationToken)
+    /// <param name="openBefore">The tables that were open before this pass, by Raft group id.</param>
+    private async Task KeepReplacedAsync(
+        CatalogueState state, Dictionary<long, ServedTable> openBefore, CancellationToken cancellationToken)
     {
-        foreach (long groupId in host.OnDisk.Where(state.Dropped.Contains).OrderDescending())
+        foreach (long groupId in host.GroupsOnDisk.Where(state.DeletedGroupIds.Contains).OrderDescending())
         {
             if (catalogue.FindTombstone(groupId) is not { } tombstone
-                || ReplacementOf(tombstone) is not { HasArrived: false, Replaced: null } coming)
+                || ReplacementOf(tombstone) is not { IsInitialSyncDone: false, Predecessor: null } replacement)
                 continue;
-            if ((before.GetValueOrDefault(groupId) ?? await ReopenAsync(tombstone, cancellationToken)) is { HasArrived: true } last)
-                coming.Replaced = last;
+            if ((openBefore.GetValueOrDefault(groupId) ?? await ReopenAsync(tombstone, cancellationToken))
+                is { IsInitialSyncDone: true } oldTable)
+                replacement.Predecessor = oldTable;
         }
     }
 
@@ -32,14 +34,14 @@ internal sealed partial class TableReconciler
     /// </summary>
     private async Task<ServedTable?> ReopenAsync(TombstoneRecord tombstone, CancellationToken cancellationToken)
     {
-        if (Reached > 0)
+        if (ReconciledRevision > 0)
             return null;
         try
         {
             // Skip the usual divergence check against the Raft leader, because the other nodes might already have deleted the replaced
             // table.
-            return host.HasUsableState(tombstone.GroupId, withWholeLog: false)
-                ? await StartAsync(tombstone.Table, isServedUncompared: true, cancellationToken)
+            return host.CanServeLocalCopy(tombstone.GroupId, requireFlushedLog: false)
+                ? await StartAsync(tombstone.Table, skipDivergenceCheck: true, cancellationToken)
                 : null;
         }
         catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
@@ -54,7 +56,7 @@ internal sealed partial class TableReconciler
         // loop always ends.
         while (tombstone is not null && tombstone.ReplacedBy > tombstone.GroupId)
         {
-            if (_running.TryGetValue(tombstone.ReplacedBy, out ServedTable? table))
+            if (_runningTables.TryGetValue(tombstone.ReplacedBy, out ServedTable? table))
                 return table;
             tombstone = catalogue.FindTombstone(tombstone.ReplacedBy);
         }
@@ -69,12 +71,12 @@ internal sealed partial class TableReconciler
     private async Task<bool> WaitForChangeAsync(CancellationToken cancellationToken)
     {
         Task<bool> changed = WaitForWorkAsync(cancellationToken);
-        while (Replacing.Any() && !changed.IsCompleted)
+        while (PendingReplacements.Any() && !changed.IsCompleted)
         {
-            using CancellationTokenSource waiting = new();
-            await Task.WhenAny([changed, .. Replacing.Select(table => table.WaitForArrivalAsync(time, waiting.Token))]);
-            await waiting.CancelAsync();
-            await DropAsync(_dropped, cancellationToken);
+            using CancellationTokenSource cancellation = new();
+            await Task.WhenAny([changed, .. PendingReplacements.Select(table => table.WaitForInitialSyncAsync(time, cancellation.Token))]);
+            await cancellation.CancelAsync();
+            await DropAsync(_droppedGroups, cancellationToken);
         }
 
         return await changed;

@@ -23,44 +23,41 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// group's id.
 /// </remarks>
 internal sealed partial class TableReconciler(
-    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
+    IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, InitialSyncStore arrivals,
     SiteLeadership leadership, SitePlacements placements, TimeProvider time, ILogger<TableReconciler> logger)
 {
     // Tables are opened in parallel, because opening one mostly waits for disk I/O.
-    private const int StartedAtOnce = 8;
+    private const int MaxParallelStarts = 8;
 
-    // The maximum number of table names to list in one log message.
-    private const int MostNames = 10;
+    private const int MaxLoggedNames = 10;
 
-    private readonly Dictionary<long, ServedTable> _running = [];
+    private readonly Dictionary<long, ServedTable> _runningTables = [];
     private readonly ConcurrentDictionary<string, (long GroupId, ServerError Reason)> _faults = new(StringComparer.Ordinal);
-    private ImmutableArray<CatalogueTable> _notOpened = [];
-    private ImmutableHashSet<long> _dropped = [];
-    private bool _isNearLimit;
-    private CataloguePlace _seen;
-    private volatile StrongBox<CataloguePlace> _done = new();
-    private readonly RevisionSignal _reconciled = new();
+    private ImmutableArray<CatalogueTable> _tablesOverLimit = [];
+    private ImmutableHashSet<long> _droppedGroups = [];
+    private bool _isNearTableLimit;
+    private CatalogueVersion _seenCatalogueVersion;
+    private volatile StrongBox<CatalogueVersion> _reconciledVersion = new();
+    private readonly RevisionSignal _reconciledRevision = new();
 
-    private readonly TableLimit _limit = new(options.RaftNodeId, options.OpenFiles);
+    private readonly TableCountLimit _tableCountLimit = new(options.RaftNodeId, options.OpenFiles);
 
-    /// <summary>The catalogue revision that the last reconciliation pass processed.</summary>
-    public long Reached => _reconciled.Reached;
+    public long ReconciledRevision => _reconciledRevision.Revision;
 
     /// <summary>
     /// Whether the catalogue is unchanged since this node's tables were last reconciled with it. Comparing its revision with
-    /// <see cref="Reached"/> is not enough, because installing a snapshot can lower that revision.
+    /// <see cref="ReconciledRevision"/> is not enough, because installing a snapshot can lower that revision.
     /// </summary>
-    public bool IsCurrent => _done.Value == catalogue.Place;
+    public bool IsCurrent => _reconciledVersion.Value == catalogue.Version;
 
     /// <summary>The Raft group ids of deleted tables, as of the last reconciliation pass.</summary>
-    public ImmutableHashSet<long> Dropped => Volatile.Read(ref _dropped);
+    public ImmutableHashSet<long> DroppedGroups => Volatile.Read(ref _droppedGroups);
 
-    /// <summary>Raised each time this node has reconciled its Raft groups with the catalogue.</summary>
-    public Signal Passed => _reconciled.Changed;
+    public WakeAllSignal Reconciled => _reconciledRevision.Changed;
 
     /// <summary>Waits until a reconciliation pass has processed the given catalogue revision or a later one.</summary>
     /// <exception cref="TableClosedException">The node is stopping, so no such pass will happen.</exception>
-    public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);
+    public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciledRevision.WaitAsync(revision, cancellationToken);
 
     /// <summary>Waits until this node has opened every table that its site had before the call.</summary>
     /// <exception cref="ServerException">The site has no majority, or the deadline has passed.</exception>
@@ -73,7 +70,7 @@ internal sealed partial class TableReconciler(
         }
         catch (OperationCanceledException)
         {
-            throw Failures.GivenUp(deadline);
+            throw RaftErrors.ExpiredBeforeWrite(deadline);
         }
     }
 
@@ -89,16 +86,16 @@ internal sealed partial class TableReconciler(
     {
         // Wait in a loop, because a restore takes more than one catalogue revision: it creates the Raft group first, and names the table
         // later.
-        for (long reached = Reached; IsComing(); reached = Reached)
-            await WaitAsync(Math.Max(CatalogueKeys.RevisionOf(number), reached + 1), cancellationToken);
+        for (long revision = ReconciledRevision; IsPending(); revision = ReconciledRevision)
+            await WaitAsync(Math.Max(CatalogueKeys.CreateRevisionOf(number), revision + 1), cancellationToken);
 
-        bool IsComing() => !(served.Find(name)?.Incarnation.Number >= number)
-            && !Dropped.Contains(CatalogueKeys.GroupOf(number))
-            && served.Snapshot.Fault(name.Span) is null;
+        bool IsPending() => !(served.Find(name)?.Incarnation.Number >= number)
+            && !DroppedGroups.Contains(CatalogueKeys.ToGroupId(number))
+            && served.Snapshot.FindFault(name.Span) is null;
     }
 
     /// <summary>
-    /// Runs a reconciliation pass after every catalogue change, until cancelled. Call <see cref="PassAsync"/> once before this.
+    /// Runs a reconciliation pass after every catalogue change, until cancelled. Call <see cref="ReconcileAsync"/> once before this.
     /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
@@ -110,11 +107,11 @@ internal sealed partial class TableReconciler(
                 // barrier returns a failure.
                 cancellationToken.ThrowIfCancellationRequested();
                 // If a snapshot has just replaced the catalogue, catch up with a read barrier first. The snapshot might not list the newest
-                // tables, and PassAsync moves the data of any unlisted table to a quarantine directory.
+                // tables, and ReconcileAsync moves the data of any unlisted table to a quarantine directory.
                 if (!await WaitForChangeAsync(cancellationToken)
                     && !(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
                     continue;
-                await PassAsync(cancellationToken);
+                await ReconcileAsync(cancellationToken);
             }
         }
         finally
@@ -128,28 +125,29 @@ internal sealed partial class TableReconciler(
     /// Run a read barrier on the catalogue first. A stale catalogue might not list the newest groups, and the pass would stop them and move
     /// their data to the quarantine directory.
     /// </remarks>
-    public async Task PassAsync(CancellationToken cancellationToken)
+    public async Task ReconcileAsync(CancellationToken cancellationToken)
     {
         CatalogueState state = await OpenListedAsync(cancellationToken);
         // Collect the open tables: the running ones, and the old ones that are still served while their restored replacements are fetched.
         // If a recovery has undone the restore, the old table can be in both sets, so remove duplicates.
-        Dictionary<long, ServedTable> before = _running.Values.Concat(Replacing.Select(static table => table.Replaced!))
-            .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
-        ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
-        foreach (long groupId in gone)
-            _running.Remove(groupId);
-        await KeepReplacedAsync(state, before, cancellationToken);
+        Dictionary<long, ServedTable> openBefore =
+            _runningTables.Values.Concat(PendingReplacements.Select(static table => table.Predecessor!))
+                .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
+        ImmutableArray<long> removedGroups = [.. _runningTables.Keys.Except(state.TablesIncludingRestores.Select(table => table.GroupId))];
+        foreach (long groupId in removedGroups)
+            _runningTables.Remove(groupId);
+        await KeepReplacedAsync(state, openBefore, cancellationToken);
         // Stop serving deleted tables before stopping their Raft groups.
-        Publish(state, withheld: []);
-        if (await DropAsync(state.Dropped, cancellationToken) && !_notOpened.IsEmpty)
+        Publish(state, unavailable: []);
+        if (await DropAsync(state.DeletedGroupIds, cancellationToken) && !_tablesOverLimit.IsEmpty)
         {
-            await StartMissingAsync(state, isServedUncompared: false, cancellationToken);
-            Publish(state, withheld: []);
+            await StartMissingAsync(state, skipDivergenceCheck: false, cancellationToken);
+            Publish(state, unavailable: []);
         }
 
-        Volatile.Write(ref _dropped, state.Dropped);
-        _done = new StrongBox<CataloguePlace>(_seen);
-        _reconciled.Set(state.Revision);
+        Volatile.Write(ref _droppedGroups, state.DeletedGroupIds);
+        _reconciledVersion = new StrongBox<CatalogueVersion>(_seenCatalogueVersion);
+        _reconciledRevision.Set(state.Revision);
     }
 
     /// <summary>
@@ -162,18 +160,19 @@ internal sealed partial class TableReconciler(
     /// </returns>
     public async Task<bool> TryServeLocalAsync(CancellationToken cancellationToken)
     {
-        if (!host.HasUsableState(CatalogueKeys.CatalogueGroup, withWholeLog: true))
+        if (!host.CanServeLocalCopy(CatalogueKeys.CatalogueGroupId, requireFlushedLog: true))
             return false;
-        CatalogueState state = Read();
-        ILookup<bool, CatalogueTable> isUsable = state.Tables.ToLookup(table => host.HasUsableState(table.GroupId, withWholeLog: false));
-        await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, isServedUncompared: true, cancellationToken);
-        await KeepReplacedAsync(state, before: [], cancellationToken);
-        Publish(state, withheld: isUsable[false]);
+        CatalogueState state = ReadCatalogue();
+        ILookup<bool, CatalogueTable> isUsable =
+            state.Tables.ToLookup(table => host.CanServeLocalCopy(table.GroupId, requireFlushedLog: false));
+        await StartMissingAsync(state with { Tables = [.. isUsable[true]], Restores = [] }, skipDivergenceCheck: true, cancellationToken);
+        await KeepReplacedAsync(state, openBefore: [], cancellationToken);
+        Publish(state, unavailable: isUsable[false]);
         return true;
     }
 
     /// <summary>Fails all pending <c>WaitAsync</c> calls. Call this when reconciliation has stopped for good.</summary>
-    public void Close() => _reconciled.Close();
+    public void Close() => _reconciledRevision.Close();
 
     /// <returns>A catalogue state in which every listed table has either been opened or failed to open.</returns>
     private async Task<CatalogueState> OpenListedAsync(CancellationToken cancellationToken)
@@ -181,12 +180,12 @@ internal sealed partial class TableReconciler(
         while (true)
         {
             SiteEpoch epoch = catalogue.Epoch;
-            CatalogueState state = Read();
-            _seen = new CataloguePlace(epoch, state.Revision);
+            CatalogueState state = ReadCatalogue();
+            _seenCatalogueVersion = new CatalogueVersion(epoch, state.Revision);
             ForgetRenamed(state);
-            ForgetRepaired();
+            ClearRepairedFaults();
             await QuarantineUnknownAsync(state, cancellationToken);
-            if (await StartMissingAsync(state, isServedUncompared: false, cancellationToken))
+            if (await StartMissingAsync(state, skipDivergenceCheck: false, cancellationToken))
                 return state;
             // A table was deleted or replaced while being opened. Reread the catalogue, so that a replacement is not reported as missing.
             while (!(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
@@ -200,37 +199,37 @@ internal sealed partial class TableReconciler(
     /// </summary>
     private void ForgetRenamed(CatalogueState state)
     {
-        foreach (CatalogueTable table in state.Groups)
+        foreach (CatalogueTable table in state.TablesIncludingRestores)
         {
-            if (_running.TryGetValue(table.GroupId, out ServedTable? running) && running.Name != table.Name)
-                _running.Remove(table.GroupId);
+            if (_runningTables.TryGetValue(table.GroupId, out ServedTable? running) && running.Name != table.Name)
+                _runningTables.Remove(table.GroupId);
         }
     }
 
     /// <summary>Opens the tables that the catalogue lists but that are not yet running on this node.</summary>
     /// <returns>False if a table was deleted or replaced while it was being opened.</returns>
-    private async Task<bool> StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
+    private async Task<bool> StartMissingAsync(CatalogueState state, bool skipDivergenceCheck, CancellationToken cancellationToken)
     {
-        ImmutableArray<CatalogueTable> missing = Openable([.. state.Groups.Where(
-            table => !_running.ContainsKey(table.GroupId)
+        ImmutableArray<CatalogueTable> missing = SelectWithinLimit([.. state.TablesIncludingRestores.Where(
+            table => !_runningTables.ContainsKey(table.GroupId)
                 && !(_faults.TryGetValue(table.Name, out var fault) && fault.GroupId == table.GroupId))]);
         if (missing.IsEmpty)
             return true;
         bool isCurrent = true;
-        HashSet<long> onDisk = [.. host.OnDisk];
-        arrivals.Expect(
-            [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !leadership.HasCreated(table.Number))
+        HashSet<long> onDisk = [.. host.GroupsOnDisk];
+        arrivals.ExpectGroups(
+            [.. missing.Where(table => !onDisk.Contains(table.GroupId) && !leadership.HasCreatedTable(table.IncarnationNumber))
                 .Select(static table => table.GroupId)],
             onDisk);
         ConcurrentBag<ServedTable> started = [];
-        await using TableStarts starts = new(catalogue, state, missing, cancellationToken);
-        ParallelOptions parallel = new() { MaxDegreeOfParallelism = StartedAtOnce, CancellationToken = starts.Token };
+        await using TableStartCancellation starts = new(catalogue, state, missing, cancellationToken);
+        ParallelOptions parallel = new() { MaxDegreeOfParallelism = MaxParallelStarts, CancellationToken = starts.AllStartsToken };
         await Parallel.ForEachAsync(missing, parallel, async (table, token) =>
         {
-            using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(token, starts.Deleted(table));
+            using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(token, starts.GetDeletionToken(table));
             try
             {
-                started.Add(await StartAsync(table, isServedUncompared, any.Token));
+                started.Add(await StartAsync(table, skipDivergenceCheck, linked.Token));
                 _faults.TryRemove(table.Name, out _);
             }
             catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
@@ -241,14 +240,15 @@ internal sealed partial class TableReconciler(
                     (table.GroupId, new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' cannot be opened: {e.Message}"));
                 LogStartFailed(e, table.Name, table.GroupId);
             }
-            catch (OperationCanceledException) when (starts.Deleted(table).IsCancellationRequested && !token.IsCancellationRequested)
+            catch (OperationCanceledException)
+                when (starts.GetDeletionToken(table).IsCancellationRequested && !token.IsCancellationRequested)
             {
                 isCurrent = false;
                 LogGivenUp(table.Name, table.GroupId);
             }
         });
         foreach (ServedTable table in started)
-            _running.Add(table.Group.GroupId, table);
+            _runningTables.Add(table.Group.GroupId, table);
         return isCurrent;
     }
 
@@ -256,77 +256,78 @@ internal sealed partial class TableReconciler(
     /// Selects the tables that fit within the open-file limit, because a node that runs out of file descriptors cannot write. Older tables
     /// take priority, so a new table never displaces one that is in use.
     /// </summary>
-    private ImmutableArray<CatalogueTable> Openable(ImmutableArray<CatalogueTable> missing)
+    private ImmutableArray<CatalogueTable> SelectWithinLimit(ImmutableArray<CatalogueTable> missing)
     {
-        int room = Math.Max(0, _limit.MostOpen - _running.Count);
-        ImmutableArray<CatalogueTable> before = _notOpened;
-        _notOpened = missing.Length <= room ? [] : [.. missing.OrderBy(static table => table.GroupId).Skip(room)];
-        if (_notOpened.Except(before).Any())
-            LogNotOpened(_notOpened.Length, _limit.MostOpen, _limit.Files, string.Join(
-                ", ", _notOpened.Take(MostNames).Select(static table => table.Name)));
-        bool isNear = _limit.IsNear(_running.Count + missing.Length);
-        if (isNear && !_isNearLimit)
-            LogNearLimit(_running.Count + missing.Length, _limit.Most);
-        _isNearLimit = isNear;
-        return _notOpened.IsEmpty ? missing : [.. missing.Except(_notOpened)];
+        int freeSlots = Math.Max(0, _tableCountLimit.MaxOpenTables - _runningTables.Count);
+        ImmutableArray<CatalogueTable> previous = _tablesOverLimit;
+        _tablesOverLimit = missing.Length <= freeSlots ? [] : [.. missing.OrderBy(static table => table.GroupId).Skip(freeSlots)];
+        if (_tablesOverLimit.Except(previous).Any())
+            LogNotOpened(_tablesOverLimit.Length, _tableCountLimit.MaxOpenTables, _tableCountLimit.MaxOpenFiles, string.Join(
+                ", ", _tablesOverLimit.Take(MaxLoggedNames).Select(static table => table.Name)));
+        bool isNear = _tableCountLimit.IsNearLimit(_runningTables.Count + missing.Length);
+        if (isNear && !_isNearTableLimit)
+            LogNearLimit(_runningTables.Count + missing.Length, _tableCountLimit.MaxTables);
+        _isNearTableLimit = isNear;
+        return _tablesOverLimit.IsEmpty ? missing : [.. missing.Except(_tablesOverLimit)];
     }
 
-    private async Task<ServedTable> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
+    private async Task<ServedTable> StartAsync(CatalogueTable table, bool skipDivergenceCheck, CancellationToken cancellationToken)
     {
-        Incarnation incarnation = new(catalogue.History, table.Number);
+        Incarnation incarnation = new(catalogue.HistoryId, table.IncarnationNumber);
         // Use the final name even if the table is still hidden during a restore. The Raft group is not restarted when the restore ends, and
         // it uses this name to label any writes that it discards.
         GroupSpec spec = new(table.GroupId, table.FinalName, incarnation)
         {
             KeepsHistory = options.HasEtcdPort(table.FinalName),
-            IsServedUncompared = isServedUncompared,
+            ServesBeforeHistoryCheck = skipDivergenceCheck,
         };
         ITableGroup group = await host.StartAsync(spec, cancellationToken);
         LogStarted(table.Name, table.GroupId, group.Reader.Revision);
-        return new ServedTable(table.Name, incarnation, new ListedGroup(group, catalogue), options.RaftNodeId)
+        return new ServedTable(table.Name, incarnation, new DeletionAwareGroup(group, catalogue), options.RaftNodeId)
         {
-            First = table.First,
-            GoShard = table.GoShard,
-            Limits = options.LimitsOf(table.Name),
-            Arrival = arrivals.Of(table.GroupId),
-            FindDamage = () => host.Repairs.DamageOf(table.GroupId),
-            Opened = time.GetTimestamp(),
+            FirstRevision = table.FirstRevision,
+            GoShardId = table.GoShardId,
+            RequestLimits = options.LimitsOf(table.Name),
+            InitialSync = arrivals.Get(table.GroupId),
+            FindDamage = () => host.Repairs.GetDamage(table.GroupId),
+            OpenedAt = time.GetTimestamp(),
         };
     }
 
-    private void Publish(CatalogueState state, IEnumerable<CatalogueTable> withheld)
+    private void Publish(CatalogueState state, IEnumerable<CatalogueTable> unavailable)
     {
         foreach ((string name, (long groupId, _)) in _faults)
         {
-            if (!state.Groups.Any(table => table.Name == name && table.GroupId == groupId))
+            if (!state.TablesIncludingRestores.Any(table => table.Name == name && table.GroupId == groupId))
                 _faults.TryRemove(name, out _);
         }
         IEnumerable<KeyValuePair<string, ServerError>> faults = _faults.Select(
             static fault => KeyValuePair.Create(fault.Key, fault.Value.Reason));
         foreach (CatalogueTable table in state.Tables)
-            _running.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
+            _runningTables.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
         // Leave out tables that are still being restored. Their Raft groups are running, but clients must not use them yet.
-        HashSet<long> named = [.. state.Tables.Select(static table => table.GroupId)];
-        ILookup<bool, ServedTable> isExcluded = _running.Values.Where(table => named.Contains(table.Group.GroupId)).ToLookup(IsExcluded);
-        Exclude([.. isExcluded[true]]);
-        served.Publish(new TableSnapshot(
+        HashSet<long> visibleGroups = [.. state.Tables.Select(static table => table.GroupId)];
+        ILookup<bool, ServedTable> isExcluded =
+            _runningTables.Values.Where(table => visibleGroups.Contains(table.Group.GroupId)).ToLookup(IsExcluded);
+        ResetInitialSync([.. isExcluded[true]]);
+        served.Publish(new ServedTableSet(
             isExcluded[false], faults
-                .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
-                .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
+                .Concat(_tablesOverLimit.Select(table => KeyValuePair.Create(table.Name, _tableCountLimit.NotOpenedError(table.Name))))
+                .Concat(unavailable.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
                     $"this node has no usable copy of table '{table.Name}', and cannot get one "
                         + "until a majority of the site's nodes are reachable; start the nodes that are down"))))
                 .ToDictionary(StringComparer.Ordinal))
-        { Revision = state.Revision, Placement = _placement, Excluded = [.. isExcluded[true]] });
+        { CatalogueRevision = state.Revision, Placement = _placement, ExcludedByPlacement = [.. isExcluded[true]] });
     }
 
     /// <returns>Whether a table was dropped.</returns>
     private async Task<bool> DropAsync(ImmutableHashSet<long> dropped, CancellationToken cancellationToken)
     {
-        foreach (ServedTable arrived in Replacing.Where(static table => table.HasArrived))
-            arrived.Replaced = null;
+        foreach (ServedTable arrived in PendingReplacements.Where(static table => table.IsInitialSyncDone))
+            arrived.Predecessor = null;
         bool hasDropped = false;
-        long[] kept = [.. Replacing.Select(static table => table.Replaced!.Group.GroupId)];
-        foreach (long groupId in host.OnDisk.Where(dropped.Contains).Except(kept).ToArray())
+        long[] retainedGroups = [.. PendingReplacements.Select(static table => table.Predecessor!.Group.GroupId)];
+        foreach (long groupId in host.GroupsOnDisk.Where(dropped.Contains).Except(retainedGroups).ToArray())
         {
             try
             {
@@ -348,8 +349,9 @@ internal sealed partial class TableReconciler(
     // id of a leftover group and inherit its data.
     private async Task QuarantineUnknownAsync(CatalogueState state, CancellationToken cancellationToken)
     {
-        HashSet<long> known = [CatalogueKeys.CatalogueGroup, .. state.Dropped, .. state.Groups.Select(table => table.GroupId)];
-        foreach (long groupId in host.OnDisk.Where(groupId => !known.Contains(groupId)))
+        HashSet<long> knownGroups =
+            [CatalogueKeys.CatalogueGroupId, .. state.DeletedGroupIds, .. state.TablesIncludingRestores.Select(table => table.GroupId)];
+        foreach (long groupId in host.GroupsOnDisk.Where(groupId => !knownGroups.Contains(groupId)))
         {
             try
             {

@@ -11,13 +11,13 @@ namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
 /// Writes a marker to a table's Raft log before the table is deleted or replaced, so that a node with an outdated catalogue does not keep
-/// accepting writes to it. Once the marker is applied, <see cref="ListedGroup"/> checks that the table still exists before completing a
-/// call. Thread-safe.
+/// accepting writes to it. Once the marker is applied, <see cref="DeletionAwareGroup"/> checks that the table still exists before
+/// completing a call. Thread-safe.
 /// </summary>
 internal sealed class TableRetirement(
-    IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
+    IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, PeerRpcClient rpc, ServerOptions options, TimeProvider time)
 {
-    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(30);
 
     // How long to wait for a table to open. If most nodes have lost a table's data, it never opens, but deleting it must still work.
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
@@ -30,22 +30,22 @@ internal sealed class TableRetirement(
     /// <exception cref="ServerException">
     /// No node confirmed the commit, and the table might still have a quorum. The table stays usable.
     /// </exception>
-    public async Task AnnounceAsync(CatalogueTable table, CancellationToken cancellationToken)
+    public async Task RetireAsync(CatalogueTable table, CancellationToken cancellationToken)
     {
-        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.Written };
-        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
-        using CancellationTokenSource asking = CancellationTokenSource.CreateLinkedTokenSource(limit.Token);
-        Task<NodeResponse?>[] answers = [.. site.Nodes.Select(node => AskAsync(node, request, asking.Token))];
-        int able = answers.Length;
+        RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.ModRevision };
+        using TimeLimit limit = new(RequestTimeout, time, cancellationToken);
+        using CancellationTokenSource cancellation = CancellationTokenSource.CreateLinkedTokenSource(limit.Token);
+        Task<NodeResponse?>[] responses = [.. rpc.NodeIds.Select(node => SendAsync(node, request, cancellation.Token))];
+        int possibleVoters = responses.Length;
         ServerError? refusal = null;
-        await foreach (Task<NodeResponse?> next in Task.WhenEach(answers))
+        await foreach (Task<NodeResponse?> next in Task.WhenEach(responses))
         {
-            if (await next is not { } answer)
+            if (await next is not { } response)
                 continue;
-            refusal ??= SiteRpc.ErrorOf(answer);
-            if (answer.HasRetired && (answer.Retired || --able <= answers.Length / 2))
+            refusal ??= PeerRpcClient.ErrorOf(response);
+            if (response.HasRetired && (response.Retired || --possibleVoters <= responses.Length / 2))
             {
-                await asking.CancelAsync();
+                await cancellation.CancelAsync();
                 return;
             }
         }
@@ -59,17 +59,18 @@ internal sealed class TableRetirement(
     /// Tries to commit a <c>RetireCommand</c>, which marks the table as about to be deleted or replaced. Returns an empty response if the
     /// outcome is unknown.
     /// </summary>
-    public async Task<NodeResponse> AnswerAsync(RetireRequest request, CancellationToken cancellationToken)
+    public async Task<NodeResponse> HandleAsync(RetireRequest request, CancellationToken cancellationToken)
     {
         if (!groups.TryGet(request.GroupId, out _))
         {
             await catalogue.Group.WaitForRevisionAsync(request.ListedAt, cancellationToken);
-            using TimeLimit opening = new(OpenTimeout, time, cancellationToken);
-            await reconciler.WaitAsync(request.ListedAt, opening.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            using TimeLimit openLimit = new(OpenTimeout, time, cancellationToken);
+            await reconciler.WaitAsync(request.ListedAt, openLimit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             cancellationToken.ThrowIfCancellationRequested();
             // If the table is merely slow to open, answer "unknown". Retired = false would wrongly promise that this node cannot commit any
             // more writes to it.
-            if (reconciler.Reached < request.ListedAt && !groups.MustFetch(request.GroupId) && !groups.TryGet(request.GroupId, out _))
+            if (reconciler.ReconciledRevision < request.ListedAt && !groups.MustFetchBeforeStart(request.GroupId)
+                && !groups.TryGet(request.GroupId, out _))
                 return new();
         }
 
@@ -90,13 +91,13 @@ internal sealed class TableRetirement(
         return new() { Retired = true };
     }
 
-    private async Task<NodeResponse?> AskAsync(long node, RetireRequest request, CancellationToken cancellationToken)
+    private async Task<NodeResponse?> SendAsync(long node, RetireRequest request, CancellationToken cancellationToken)
     {
         try
         {
             return node == options.RaftNodeId
-                ? await AnswerAsync(request, cancellationToken)
-                : await site.AskAsync(node, new NodeRequest { Retire = request }, cancellationToken);
+                ? await HandleAsync(request, cancellationToken)
+                : await rpc.CallAsync(node, new NodeRequest { Retire = request }, cancellationToken);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException or TableClosedException)
         {

@@ -7,25 +7,23 @@ namespace Regatta.Server.Sites.Members;
 /// <summary>
 /// The addresses that this node listens on and advertises, with the ports actually bound. Set before the first call is served. Thread-safe.
 /// </summary>
-/// <param name="site">Provides the host name by which the site's other nodes, if any, reach this node.</param>
-internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
+/// <param name="link">Provides the host name by which the site's other nodes, if any, reach this node.</param>
+internal sealed class NodeAddresses(ServerOptions options, ISitePeerRpc link)
 {
-    /// <summary>The port for clients.</summary>
-    public ListenAddress Api { get; set; } = options.ApiAddress;
+    public ListenAddress ApiAddress { get; set; } = options.ApiAddress;
 
-    /// <summary>The URL that is reported to clients.</summary>
-    public string Advertised => options.ApiAdvertiseAddress.Length > 0
+    public string AdvertisedUrl => options.ApiAdvertiseAddress.Length > 0
         ? options.ApiAdvertiseAddress
-        : UrlOf(Api)?.GetLeftPart(UriPartial.Authority) ?? Api.ToString();
+        : UrlOf(ApiAddress)?.GetLeftPart(UriPartial.Authority) ?? ApiAddress.ToString();
 
     /// <summary>The URL at which other sites reach this node. Null if there is no such URL, or if it is not known yet.</summary>
-    public Uri? ForSites { get; set; }
+    public Uri? ReplicationUrl { get; set; }
 
-    /// <summary>Whether the ports have been bound, so that <see cref="ForSites"/> has its final value.</summary>
+    /// <summary>Whether the ports have been bound, so that <see cref="ReplicationUrl"/> has its final value.</summary>
     public bool AreBound { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The ports for etcd's clients, by table.</summary>
-    public ImmutableSortedDictionary<string, ListenAddress> Etcd { get; private set; } =
+    public ImmutableSortedDictionary<string, ListenAddress> EtcdPorts { get; private set; } =
         ImmutableSortedDictionary<string, ListenAddress>.Empty;
 
     /// <summary>
@@ -35,18 +33,18 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
     public Uri? UrlOf(ListenAddress port)
     {
         UriBuilder url = new(port.ToString());
-        if (!HostPort.IsAny(port.Address))
+        if (!HostPort.IsWildcard(port.Address))
             return url.Uri;
-        string own = site.AddressOf(options.RaftNodeId) is { Length: > 0 } known
-            ? known
+        string raftAddress = link.GetAddress(options.RaftNodeId) is { Length: > 0 } linkAddress
+            ? linkAddress
             : options.RaftInitialMembers.GetValueOrDefault(options.RaftNodeId) ?? "";
-        if (!HostPort.TrySplit(own, out string? host, out _))
+        if (!HostPort.TrySplit(raftAddress, out string? host, out _))
             return null;
         url.Host = host;
         return url.Uri;
     }
 
-    public void BoundEtcd(string table, ListenAddress address) => Etcd = Etcd.SetItem(table, address);
+    public void SetEtcdPort(string table, ListenAddress address) => EtcdPorts = EtcdPorts.SetItem(table, address);
 
     /// <summary>
     /// Returns the URL at which etcd clients reach a table, made of the advertised host and the table's etcd port. Empty if the table has
@@ -54,9 +52,9 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
     /// </summary>
     public string EtcdUrlOf(string table)
     {
-        if (Etcd.GetValueOrDefault(table) is not { } address)
+        if (EtcdPorts.GetValueOrDefault(table) is not { } address)
             return "";
-        return Uri.TryCreate(Advertised, UriKind.Absolute, out Uri? url)
+        return Uri.TryCreate(AdvertisedUrl, UriKind.Absolute, out Uri? url)
             ? new UriBuilder(url) { Port = address.Port }.Uri.GetLeftPart(UriPartial.Authority)
             : address.ToString();
     }

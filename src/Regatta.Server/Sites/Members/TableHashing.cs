@@ -11,42 +11,42 @@ namespace Regatta.Server.Sites.Members;
 /// </summary>
 internal sealed class TableHashing(ServerOptions options)
 {
-    private static readonly ServerError GivenUp = new(
+    private static readonly ServerError DeadlineError = new(
         ErrorKind.DeadlineExceeded, "the deadline passed before this node finished hashing the table; use a longer timeout");
 
-    private static readonly ServerError Closed = new(
+    private static readonly ServerError ClosedError = new(
         ErrorKind.Unavailable,
         "the hash was not completed, because this node is stopping, or the table was deleted or replaced by a snapshot; try again");
 
-    private SemaphoreSlim Turn { get; } = new(1);
+    private SemaphoreSlim HashLock { get; } = new(1);
 
     /// <summary>
     /// Waits until the table reaches the given revision, and then hashes its content and history. If one Raft log entry contains this
     /// revision and later ones, the hashes include those too.
     /// </summary>
-    public async Task<NodeHashes> HashAsync(ServedTable table, long revision, CancellationToken deadline)
+    public async Task<ReplicaHashes> HashAsync(ServedTable table, long revision, CancellationToken deadline)
     {
-        ExactView? exact;
+        ViewWithChainHash? exact;
         try
         {
             exact = await table.Group.OpenViewAsync(revision, deadline);
         }
         catch (OperationCanceledException) when (deadline.IsCancellationRequested)
         {
-            return Missing(table, revision);
+            return RevisionNotReached(table, revision);
         }
 
         if (exact is null)
-            return Failed(revision, Past(table.Group.Reader.Revision, revision));
+            return Failed(revision, PastRevisionError(table.Group.Reader.Revision, revision));
         using (exact)
-            return await ReadAsync(exact, deadline);
+            return await HashViewAsync(exact, deadline);
     }
 
     /// <summary>
     /// Waits until the table reaches the given revision, and returns the hash of all changes up to exactly that revision. Does not hash the
     /// table's content.
     /// </summary>
-    public async Task<NodeHashes> ChainAsync(ServedTable table, long revision, CancellationToken deadline)
+    public async Task<ReplicaHashes> GetChainHashAsync(ServedTable table, long revision, CancellationToken deadline)
     {
         try
         {
@@ -54,55 +54,55 @@ internal sealed class TableHashing(ServerOptions options)
         }
         catch (OperationCanceledException) when (deadline.IsCancellationRequested)
         {
-            return Missing(table, revision);
+            return RevisionNotReached(table, revision);
         }
 
-        ChainRead chain = table.Group.Reader.ReadChain(revision);
+        ChainHashLookup chain = table.Group.Reader.ReadChainHash(revision);
         return chain.Found
-            ? new NodeHashes(options.RaftNodeId, revision, null, chain.Chain, null)
-            : Failed(revision, Compacted(revision, chain.Oldest));
+            ? new ReplicaHashes(options.RaftNodeId, revision, null, chain.Chain, null)
+            : Failed(revision, CompactedError(revision, chain.OldestRevision));
     }
 
-    private async Task<NodeHashes> ReadAsync(ExactView exact, CancellationToken deadline)
+    private async Task<ReplicaHashes> HashViewAsync(ViewWithChainHash exact, CancellationToken deadline)
     {
         long revision = exact.View.Revision;
-        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(deadline, exact.View.Ending);
+        using CancellationTokenSource linked = CancellationTokenSource.CreateLinkedTokenSource(deadline, exact.View.Closing);
         try
         {
-            await Turn.WaitAsync(ending.Token);
+            await HashLock.WaitAsync(linked.Token);
             try
             {
-                return new NodeHashes(options.RaftNodeId, revision,
-                    await Task.Run(() => TableHash.Of(exact.View, ending.Token), ending.Token), exact.Chain, null);
+                return new ReplicaHashes(options.RaftNodeId, revision,
+                    await Task.Run(() => TableHash.Of(exact.View, linked.Token), linked.Token), exact.Chain, null);
             }
             finally
             {
-                Turn.Release();
+                HashLock.Release();
             }
         }
         catch (OperationCanceledException) when (deadline.IsCancellationRequested)
         {
-            return Failed(revision, GivenUp);
+            return Failed(revision, DeadlineError);
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
-            return Failed(revision, Closed);
+            return Failed(revision, ClosedError);
         }
     }
 
-    private static ServerError Past(long now, long revision) => new(
+    private static ServerError PastRevisionError(long current, long revision) => new(
         ErrorKind.OutOfRange,
-        $"cannot hash the table's contents at a past revision ({revision}): this node is already at revision {now}; "
+        $"cannot hash the table's contents at a past revision ({revision}): this node is already at revision {current}; "
         + "use revision 0 to hash the current contents");
 
-    private static ServerError Compacted(long revision, long oldest) => ServerError.Precondition(
+    private static ServerError CompactedError(long revision, long oldest) => ServerError.Precondition(
         $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use revision {oldest} or later, "
         + "or 0 for the newest");
 
-    private NodeHashes Missing(ServedTable table, long revision) => Failed(revision, new ServerError(
+    private ReplicaHashes RevisionNotReached(ServedTable table, long revision) => Failed(revision, new ServerError(
         ErrorKind.Unavailable,
         $"this node did not reach revision {revision} of the table within the deadline (it is at {table.Group.Reader.Revision}); "
         + "check that the revision exists, or try again later"));
 
-    private NodeHashes Failed(long revision, ServerError failure) => NodeHashes.Failed(options.RaftNodeId, revision, failure);
+    private ReplicaHashes Failed(long revision, ServerError failure) => ReplicaHashes.Failed(options.RaftNodeId, revision, failure);
 }

@@ -27,7 +27,8 @@ internal sealed partial class EpochWriter(
         SiteState site = leadership.Current;
         // A table's epoch can be ahead of the catalogue's.
         SiteEpoch highest =
-            served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch).Append(reservation?.Poll.Promised ?? default).Max();
+            served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch).Append(reservation?.Poll.PromisedEpoch ?? default)
+                .Max();
         ThrowIfMustYield(recovery, highest);
         long[] used = [highest.Number, reservation?.MaxUsedEpoch ?? 0, conflicts.RivalEpoch];
         return recovery.ChooseEpoch(site, used.Max(), time.GetUtcNow());
@@ -35,7 +36,7 @@ internal sealed partial class EpochWriter(
 
     public async Task CommitHandoverAsync(Guid successor, CallDeadline deadline)
     {
-        SiteEpoch epoch = leadership.Current.EpochToAppoint(successor);
+        SiteEpoch epoch = leadership.Current.NextHandoverEpoch(successor);
         if (!await TryCommitAsync(epoch, CommandFor(epoch), deadline))
             throw Outranked();
     }
@@ -50,7 +51,7 @@ internal sealed partial class EpochWriter(
             long revision = catalogue.Group.Reader.Revision;
             if (epoch <= catalogue.Epoch)
                 throw Outranked();
-            RecoveryRecord record = catalogue.Recovery.AfterPromotion(epoch, leadership.Latest, bump);
+            RecoveryRecord record = catalogue.Recovery.AfterPromotion(epoch, leadership.LatestEpoch, bump);
             batch = new ReplicatedBatch(catalogue.Incarnation, revision, [CommandFor(epoch), record.ToCommand(), .. getChanges()]);
         }
         while (!await TryCommitAsync(epoch, batch, deadline));
@@ -61,7 +62,7 @@ internal sealed partial class EpochWriter(
         // A table's last break might still be in its Raft log. If a table has no leader, it relies on the clock, as if it were not open.
         ServedTable[] tables = [.. served.Snapshot.Tables];
         await Task.WhenAll(tables.Select(table => table.Group.ReadBarrierAsync(deadline.Token).AsTask()));
-        long floor = catalogue.BreakAbove(known: 0);
+        long floor = catalogue.NextBreakRevision(highestRevision: 0);
         BreakFloors floors = new(floor, tables.Where(table => table.Group.Reader.Break.Revision >= floor)
             .ToDictionary(static table => table.Incarnation.Number, static table => table.Group.Reader.Break.Revision + 1));
         RecoveryRecord record = catalogue.Recovery with { Bump = 0, Floors = floors };
@@ -82,7 +83,7 @@ internal sealed partial class EpochWriter(
     {
         ProposalOutcome outcome = await catalogue.Group.ProposeAsync(command, deadline.Token);
         if (outcome.Result is not ReplicatedResult result)
-            throw Failures.Proposal(outcome, deadline);
+            throw RaftErrors.FromProposal(outcome, deadline);
         if (result.IsApplied)
             LogBegun(epoch.Number, epoch.Site, result.Revision);
         return result.IsApplied;

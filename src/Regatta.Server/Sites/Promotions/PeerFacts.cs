@@ -15,9 +15,9 @@ internal sealed record PeerFacts(bool AcceptsWrites = false, bool IsCopy = false
     public static IEnumerable<HealthFinding> FindingsOf(bool isCopy, IReadOnlyList<string> sitesAhead)
     {
         if (sitesAhead.Count > 0)
-            yield return Findings.Of(Kind.Diverged, new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe());
+            yield return HealthFindings.Of(Kind.Diverged, new WriteBlockReason.NewerDataElsewhere(sitesAhead).Describe());
         if (isCopy)
-            yield return Findings.Of(Kind.LostWrites, "its data directory is a copy, and may lack writes");
+            yield return HealthFindings.Of(Kind.LostWrites, "its data directory is a copy, and may lack writes");
     }
 
     public static PeerFacts Merge(PeerFacts facts, NodeHealth peer) => peer.AcceptsWrites ? facts with { AcceptsWrites = true } : facts with

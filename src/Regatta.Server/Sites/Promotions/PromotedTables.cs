@@ -32,12 +32,12 @@ internal static class PromotedTables
             {
                 switch (ChangeCodec.Read(record.Record).Changes)
                 {
-                    case [Change.Epoch begun] when begun.Begun == epoch:
+                    case [Change.Epoch marker] when marker.NewEpoch == epoch:
                         return record.Revision - 1;
-                    case [Change.Break jump] when jump.Begun == epoch:
-                        return jump.Previous;
+                    case [Change.Break historyBreak] when historyBreak.NewEpoch == epoch:
+                        return historyBreak.PreviousRevision;
                     case [Change.Release release] when release.Command.Epoch == epoch:
-                        return release.Command.Before;
+                        return release.Command.BaseRevision;
                 }
             }
         }

@@ -10,26 +10,27 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>Checks whether this site needs a promotion, whether it may have one, and whether one is complete. Thread-safe.</summary>
 internal sealed class PromotionChecks(
     SiteLeadership leadership, WriteGate gate, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler,
-    PromotionCatchUp catchUp, EpochGossip gossip, LeaseRenewal renewal, EpochConflicts conflicts, LatestReports reports, TimeProvider time)
+    PromotionCatchUp catchUp, EpochGossip gossip, WitnessLeaseRenewer renewal, EpochConflicts conflicts, HealthReportCache reports,
+    TimeProvider time)
 {
-    public static readonly ServerError NoAddress = ServerError.Precondition(
+    public static readonly ServerError NoAddressError = ServerError.Precondition(
         "this site cannot be promoted, because other sites have no address for it: set replication.address on this site's nodes "
         + "(if that address is 0.0.0.0, also set replication.advertise-address)");
 
-    private static readonly ServerError Replaced = new(ErrorKind.Aborted,
+    private static readonly ServerError SupersededError = new(ErrorKind.Aborted,
         "another site was promoted during this promotion, so this site is not the leader site; see `regatta status`");
 
-    private static readonly ServerError NoLease = ServerError.Precondition(
+    private static readonly ServerError NoLeaseError = ServerError.Precondition(
         "this site was promoted, but refuses writes until a majority of its witnesses confirms it as the leader site; see "
         + "`regatta status`");
 
     // How long other sites might still report a conflict that a new epoch has resolved.
-    private static readonly TimeSpan ReportLag = TimeSpan.FromMilliseconds(Diagnosis.SilentMilliseconds);
+    private static readonly TimeSpan ReportLag = TimeSpan.FromMilliseconds(HealthDiagnosis.SilenceTimeoutMs);
 
     private long _reportsValidFromTicks = long.MinValue;
 
     private bool HasConflict => conflicts.Message is not null || reports.Recent.Any(site =>
-        site.Made.Ticks >= Volatile.Read(ref _reportsValidFromTicks)
+        site.CreatedAt.Ticks >= Volatile.Read(ref _reportsValidFromTicks)
         && site.Report.Findings.Any(static finding => finding is { Kind: HealthFinding.Types.Kind.Diverged, Table: "" }));
 
     /// <summary>Returns the recovery that an operator's request needs, or null if it needs none.</summary>
@@ -38,10 +39,10 @@ internal sealed class PromotionChecks(
     {
         await catchUp.BarrierAsync(deadline);
         RecoveryCause? cause = isFromGo
-            ? leadership.Leads ? null : RecoveryCause.GoTakeover
+            ? leadership.IsLeaderSite ? null : RecoveryCause.GoTakeover
             : RecoveryState.CauseOfRequest(
-                AcceptsAllWrites(new NextChange()) && !renewal.IsOutranked, HasConflict, (long)bump,
-                lastBump: catalogue.Epoch.IsForced ? catalogue.Bump : 0);
+                AcceptsAllWrites(new ChangeWaiter()) && !renewal.IsSuperseded, HasConflict, (long)bump,
+                lastBump: catalogue.Epoch.IsForced ? catalogue.LastRevisionBump : 0);
         if (cause is not null)
             ThrowUnlessEligible(cause);
         return cause;
@@ -54,7 +55,7 @@ internal sealed class PromotionChecks(
         SiteState site = leadership.Current;
         bool needsAddress = cause != RecoveryCause.Repromotion && !(site.ClaimsLeadership && catalogue.SiteNodes().IsEmpty);
         if (needsAddress && !gossip.HasAddress)
-            throw NoAddress.ToException();
+            throw NoAddressError.ToException();
         // Granting the right 'promote' is a write, so a leader site that holds writes could never get it.
         if (gate.StartupBlock is null)
             gossip.ThrowUnlessMayLead();
@@ -63,11 +64,11 @@ internal sealed class PromotionChecks(
     }
 
     /// <param name="next">Collects the signals to wait for before checking again.</param>
-    public bool AcceptsAllWrites(NextChange next)
+    public bool AcceptsAllWrites(ChangeWaiter next)
     {
-        next.Of(leadership.Changed, reconciler.Passed);
+        next.Register(leadership.Changed, reconciler.Reconciled);
         return gate.SiteBlock is null && reconciler.IsCurrent
-            && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.WatchedBy(next)));
+            && served.Snapshot.Tables.All(table => gate.CanWrite(table) || gate.CanWrite(table.SubscribeToInitialSync(next)));
     }
 
     /// <summary>Waits for the end of this site's promotion, and returns each table's last revision before it.</summary>
@@ -76,18 +77,18 @@ internal sealed class PromotionChecks(
     public async Task<PromotedTable[]> WaitForCompletionAsync(bool isForced, IEnumerable<PromotedTable> before, CancellationToken deadline)
     {
         if (isForced)
-            Volatile.Write(ref _reportsValidFromTicks, (reports.Now + ReportLag).Ticks);
+            Volatile.Write(ref _reportsValidFromTicks, (reports.Uptime + ReportLag).Ticks);
         long withoutLeaseSince = time.GetTimestamp();
-        await NextChange.UntilAsync(
+        await ChangeWaiter.WaitUntilAsync(
             next =>
             {
                 if (AcceptsAllWrites(next))
                     return true;
-                if (isForced && !leadership.Leads)
-                    throw Replaced.ToException();
+                if (isForced && !leadership.IsLeaderSite)
+                    throw SupersededError.ToException();
                 if (gate.SiteBlock is not (WriteBlockReason.NoLease or WriteBlockReason.MissedWitnesses))
                     withoutLeaseSince = time.GetTimestamp();
-                return time.GetElapsedTime(withoutLeaseSince) < Candidacy.Patience ? false : throw NoLease.ToException();
+                return time.GetElapsedTime(withoutLeaseSince) < PromotionCampaign.VoteTimeout ? false : throw NoLeaseError.ToException();
             },
             time, deadline);
         return [.. PromotedTables.List(catalogue.Epoch, served.Snapshot.Tables, before, deadline)];

@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>Performs the phases that <see cref="RecoveryState"/> asks for, one recovery at a time. Thread-safe.</summary>
 internal sealed partial class RecoveryDriver(
-    WriteGate gate, PromotionChecks checks, PromotionCatchUp catchUp, Candidacy candidacy, GoHandover fromGo, EpochWriter writer,
-    HistoryBreaks breaks, EpochGossip gossip, ILogger<RecoveryDriver> logger)
+    WriteGate gate, PromotionChecks checks, PromotionCatchUp catchUp, PromotionCampaign campaign, GoRegattaTakeover fromGo,
+    EpochWriter writer, HistoryBreakProposer breaks, EpochGossip gossip, ILogger<RecoveryDriver> logger)
 {
     private SemaphoreSlim Mutex { get; } = new(1);
 
@@ -55,7 +55,7 @@ internal sealed partial class RecoveryDriver(
         }
     }
 
-    private bool NeedsVotes(PromoteRequest request) => candidacy.HasWitnesses && !request.WithoutWitnesses;
+    private bool NeedsVotes(PromoteRequest request) => campaign.HasWitnesses && !request.WithoutWitnesses;
 
     private async Task PerformAsync(RecoveryState state, Attempt attempt)
     {
@@ -75,13 +75,13 @@ internal sealed partial class RecoveryDriver(
                 breaks.ValidateBump(request.BumpRevision);
                 break;
             case RecoveryPhase.ReserveLease:
-                (attempt.Witnesses, SiteEpoch promised) = await candidacy.QueryAsync(deadline.Token);
+                (attempt.Witnesses, SiteEpoch promised) = await campaign.QueryAsync(deadline.Token);
                 writer.ThrowIfMustYield(state, promised);
-                attempt.Reservation = await candidacy.ReserveAsync(attempt.Witnesses, deadline.Token);
+                attempt.Reservation = await campaign.ReserveAsync(attempt.Witnesses, deadline.Token);
                 break;
             case RecoveryPhase.RequestVotes:
                 attempt.Epoch = writer.ChooseEpoch(state, attempt.Reservation);
-                await candidacy.RequestVotesAsync(attempt.Reservation!, attempt.Epoch.Value, deadline.Token);
+                await campaign.RequestVotesAsync(attempt.Reservation!, attempt.Epoch.Value, deadline.Token);
                 await attempt.EndReservationAsync();
                 break;
             case RecoveryPhase.CommitEpoch:
@@ -103,9 +103,9 @@ internal sealed partial class RecoveryDriver(
     {
         writer.ThrowIfMustYield(state, rival: default);
         if ((attempt.Request is { Force: true, WithoutWitnesses: true } ? new WitnessSet() : attempt.Witnesses) is { } witnesses)
-            yield return Candidacy.RecordOf(witnesses, epoch);
-        else if (candidacy.HasWitnesses)
-            throw Candidacy.WitnessesChanged.ToException();
+            yield return PromotionCampaign.RecordOf(witnesses, epoch);
+        else if (campaign.HasWitnesses)
+            throw PromotionCampaign.WitnessesChangedError.ToException();
         foreach (TableCommand removal in attempt.CatchUp is { } result ? catchUp.RemovalsOfMissingTables(result) : [])
             yield return removal;
     }
@@ -113,7 +113,8 @@ internal sealed partial class RecoveryDriver(
     private async Task AnnounceAsync(Attempt attempt)
     {
         (PromoteResponse response, CancellationToken token) = (attempt.Response, attempt.Deadline.Token);
-        response.Tables.AddRange(await Task.WhenAll(attempt.GoRevisions.Select(table => fromGo.RowAsync(table.Key, table.Value, token))));
+        response.Tables.AddRange(
+            await Task.WhenAll(attempt.GoRevisions.Select(table => fromGo.CreateRowAsync(table.Key, table.Value, token))));
         foreach (PlannedTable table in attempt.CatchUp?.Plan.Tables ?? [])
         {
             if (table.Missing.Length > 0)
@@ -122,7 +123,7 @@ internal sealed partial class RecoveryDriver(
                 new PromotedTable { Name = table.Name, Revision = table.BestRevision, FormerLeaderRevision = table.FormerLeaderRevision });
         }
 
-        response.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(attempt.CatchUp?.Leading ?? [], token));
+        response.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(attempt.CatchUp?.LeaderAddresses ?? [], token));
     }
 
     [LoggerMessage(LogLevel.Debug, "Recovery ({Cause}) enters phase {Phase}")]

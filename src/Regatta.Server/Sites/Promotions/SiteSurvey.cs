@@ -20,23 +20,24 @@ namespace Regatta.Server.Sites.Promotions;
 /// </summary>
 internal sealed class SiteSurvey(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
-    IRemoteSites sites, SiteRpc rpc, NodeDirectory directory, ServerOptions options, TimeProvider time)
+    IRemoteSiteClient sites, PeerRpcClient rpc, NodeDirectory directory, ServerOptions options, TimeProvider time)
 {
-    public static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(250);
+    public static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
     // Without access rules, every site is promotable. A sample is enough, because sites tell each other about promotions.
     private const int MaxSites = 16;
 
     private readonly ConcurrentDictionary<SiteNodeRecord, Response> _responses = new();
-    private HashSet<string> _storedLines = [.. File.Exists(directory.RefusalsPath) ? File.ReadAllLines(directory.RefusalsPath) : []];
+    private HashSet<string> _storedLines =
+        [.. File.Exists(directory.LeaderSiteRefusalsPath) ? File.ReadAllLines(directory.LeaderSiteRefusalsPath) : []];
     private volatile PeerFacts _peers = new();
     private Polling? _polling;
     private long _epochNumber;
 
-    public Signal Changed { get; } = new();
+    public WakeAllSignal Changed { get; } = new();
 
     public IEnumerable<SiteNodeRecord> PromotableNodes =>
-        gossip.Known().Where(node => node.Site != leadership.Site && rights.MayLead(node));
+        gossip.AddressableNodes().Where(node => node.Site != leadership.SiteId && rights.MayLead(node));
 
     /// <summary>Whether the responses are about an earlier epoch.</summary>
     public bool IsOutdated => _epochNumber != catalogue.Epoch.Number;
@@ -82,7 +83,7 @@ internal sealed class SiteSurvey(
         HashSet<string> lines = [.. _responses.Where(static pair => pair.Value is { IsAhead: true } or { Refusal: not null })
             .Select(pair => pair.Value.IsAhead ? AheadLine(pair.Key) : pair.Key.Address)];
         if (!lines.SetEquals(_storedLines))
-            MirroredFile.Write(directory.RefusalsPath, Encoding.UTF8.GetBytes(string.Join('\n', lines)));
+            MirroredFile.Write(directory.LeaderSiteRefusalsPath, Encoding.UTF8.GetBytes(string.Join('\n', lines)));
         _storedLines = lines;
     }
 
@@ -113,11 +114,11 @@ internal sealed class SiteSurvey(
 
     private async Task PollPeersAsync(CancellationToken stopping)
     {
-        for (; ; await Task.Delay(Interval, time, stopping))
+        for (; ; await Task.Delay(PollInterval, time, stopping))
         {
-            var responses = await rpc.AskOthersAsync(new NodeRequest { Health = new() }, Interval, stopping);
+            var responses = await rpc.CallPeersAsync(new NodeRequest { Health = new() }, PollInterval, stopping);
             PeerFacts before = _peers;
-            _peers = responses.Select(static peer => peer.Answer.Health).OfType<NodeHealth>().Aggregate(before, PeerFacts.Merge);
+            _peers = responses.Select(static peer => peer.Response.Health).OfType<NodeHealth>().Aggregate(before, PeerFacts.Merge);
             if (_peers != before)
                 Changed.Raise();
         }
@@ -126,9 +127,9 @@ internal sealed class SiteSurvey(
     /// <summary>Polls a node of another site until it accepts this site as the leader site.</summary>
     private async Task PollNodeAsync(SiteNodeRecord node, CancellationToken stopping)
     {
-        for (; _responses.GetValueOrDefault(node) is not { Refusal: null }; await Task.Delay(Interval, time, stopping))
+        for (; _responses.GetValueOrDefault(node) is not { Refusal: null }; await Task.Delay(PollInterval, time, stopping))
         {
-            using TimeLimit limit = new(RoundTrips.Longest, time, stopping);
+            using TimeLimit limit = new(RoundTripTracker.MaxTimeout, time, stopping);
             try
             {
                 Task<string?> refusal = FindRefusalAsync(new Uri(node.Address), limit.Token);
@@ -149,7 +150,8 @@ internal sealed class SiteSurvey(
     {
         try
         {
-            return CommandMessages.Read((await gossip.MeetAsync(node, cancellationToken))?.Epoch) is var epoch && epoch > leadership.Latest
+            return CommandMessages.FromProto((await gossip.ExchangeWithAsync(node, cancellationToken))?.Epoch) is var epoch
+                && epoch > leadership.LatestEpoch
                 ? $"it follows epoch {epoch.Number}, a newer promotion that this site cannot verify"
                 : null;
         }
@@ -162,12 +164,12 @@ internal sealed class SiteSurvey(
     /// <exception cref="LeaderSiteException">The node itself has not answered.</exception>
     private async Task<bool> IsAheadAsync(SiteNodeRecord node, CancellationToken cancellationToken)
     {
-        ulong target = SharedAddress.TargetOf(node, gossip.Known());
-        InventoryRequest request = new() { HistoryId = CommandMessages.Id(catalogue.History), NodeId = target };
+        ulong target = SharedAddressForwarder.TargetOf(node, gossip.AddressableNodes());
+        InventoryRequest request = new() { HistoryId = CommandMessages.Id(catalogue.HistoryId), NodeId = target };
         InventoryResponse remote;
         try
         {
-            remote = await sites.InventoryAsync(new Uri(node.Address), request, cancellationToken);
+            remote = await sites.GetInventoryAsync(new Uri(node.Address), request, cancellationToken);
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused && target == 0)
         {
@@ -176,25 +178,26 @@ internal sealed class SiteSurvey(
         }
 
         // At a shared address, any node answers the gossip. Only this response shows that the node itself knows of no promotion.
-        if (target != 0 && (remote.Node?.NodeId != target || CommandMessages.Read(remote.Catalogue?.Epoch) > leadership.Latest))
+        if (target != 0 && (remote.Node?.NodeId != target || CommandMessages.FromProto(remote.Catalogue?.Epoch) > leadership.LatestEpoch))
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"node {target} has not confirmed this site's epoch");
         // A site whose tables lack the latest recovery's breaks was fenced by it. Its catalogue can be longer, but is not newer.
         bool isFenced = catalogue.Recovery.Floors is { } floors && !remote.Tables.Any(row => row.Revision >= (ulong)floors.Default);
-        if (!isFenced && remote.Catalogue is { } remoteCatalogue && await LacksAsync(catalogue.Group, remoteCatalogue))
+        if (!isFenced && remote.Catalogue is { } remoteCatalogue && await IsBehindAsync(catalogue.Group, remoteCatalogue))
             return true;
         foreach (InventoryTable row in remote.Tables)
         {
-            if (served.Snapshot.Find((long)row.Incarnation) is { } table && !AwaitsHandover(table) && await LacksAsync(table.Group, row))
+            if (served.Snapshot.Find((long)row.Incarnation) is { } table && !AwaitsHandover(table) && await IsBehindAsync(table.Group, row))
                 return true;
         }
 
         return false;
 
-        bool AwaitsHandover(ServedTable table) => !leadership.HasBegun(table) && !leadership.IsNew(table) && !catalogue.Epoch.IsForced;
+        bool AwaitsHandover(ServedTable table) =>
+            !leadership.HasEnteredEpoch(table) && !leadership.IsNewInEpoch(table) && !catalogue.Epoch.IsForced;
 
-        async Task<bool> LacksAsync(ITableGroup group, InventoryTable row)
+        async Task<bool> IsBehindAsync(ITableGroup group, InventoryTable row)
         {
-            if (CommandMessages.Read(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
+            if (CommandMessages.FromProto(row.Epoch) != catalogue.Epoch || row.Revision <= (ulong)group.Reader.Revision)
                 return false;
             return (await group.ReadBarrierAsync(cancellationToken)).Succeeded
                 ? row.Revision > (ulong)group.Reader.Revision

@@ -10,8 +10,9 @@ namespace Regatta.Server.Sites.Promotions;
 /// <summary>Reports <see cref="StartupFacts"/> to the recovery state machine until that lets this node accept writes.</summary>
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartupCheck(
-    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, SiteSurvey survey, TableCatalogue catalogue, LatestReports reports,
-    ServedTables served, NodeDirectory directory, CallDeadlines deadlines, TimeProvider time, ILogger<StartupCheck> logger)
+    SiteLeadership leadership, WriteGate gate, RecoveryDriver driver, SiteSurvey survey, TableCatalogue catalogue,
+    HealthReportCache reports, ServedTables served, NodeDirectory directory, CallDeadlinePool deadlines, TimeProvider time,
+    ILogger<StartupCheck> logger)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
@@ -28,14 +29,15 @@ internal sealed partial class StartupCheck(
 
     /// <summary>Reports old disks while they hold this node's writes. Thread-safe.</summary>
     public IEnumerable<HealthFinding> OldDiskFindings() => gate is { IsLeaderSite: true, StartupBlock: not null }
-        ? PeerFacts.FindingsOf(directory.MayLackWrites, _facts is { } facts && facts.Site.Own == catalogue.Epoch ? facts.SitesAhead : [])
+        ? PeerFacts.FindingsOf(
+            directory.MayLackWrites, _facts is { } facts && facts.Site.AppliedEpoch == catalogue.Epoch ? facts.SitesAhead : [])
         : [];
 
     /// <summary>Finishes the check at once if it needs no other site. Call it when the catalogue and the tables are up to date.</summary>
     public async Task BeginAsync(CancellationToken stopping)
     {
         SiteState site = leadership.Current;
-        if (!site.ClaimsLeadership || (site.Leads && !survey.PromotableNodes.Any()))
+        if (!site.ClaimsLeadership || (site.IsLeaderSite && !survey.PromotableNodes.Any()))
             await TryReportAsync(stopping);
     }
 
@@ -54,7 +56,7 @@ internal sealed partial class StartupCheck(
                 await survey.StopAsync();
             bool hasSucceeded = await TryReportAsync(stopping);
             survey.StoreObjections();
-            return hasSucceeded ? SiteSurvey.Interval : RetryDelay;
+            return hasSucceeded ? SiteSurvey.PollInterval : RetryDelay;
         }
 
         await survey.StopAsync();
@@ -88,9 +90,10 @@ internal sealed partial class StartupCheck(
         StartupFacts facts = new(site)
         {
             IsCopy = directory.MayLackWrites,
-            HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.Site) ?? site.Site) != site.Site,
-            IsHandingOver = site.Latest.By == site.Site
-                && (site.Own != site.Latest || served.Snapshot.Tables.Any(table => site.MustBegin(gate.ProgressOf(table)))),
+            HasLiveLeaderSite = catalogue.FollowsGoRegatta || (reports.RecentLeaderSite(site.SiteId) ?? site.SiteId) != site.SiteId,
+            IsHandingOver = site.LatestEpoch.PromotedBy == site.SiteId
+                && (site.AppliedEpoch != site.LatestEpoch
+                    || served.Snapshot.Tables.Any(table => site.MustEnterEpoch(gate.ProgressOf(table)))),
         };
         return site.ClaimsLeadership ? survey.AddResponses(facts, stopping) : facts;
     }

@@ -11,48 +11,49 @@ namespace Regatta.Server.Sites.Reports;
 internal static class ReportDeltas
 {
     // Limits the lagging tables listed in a report, so that reports do not add to the load when all sites lag.
-    private const int MostLateTables = 10;
+    private const int MaxListedStaleTables = 10;
 
     /// <summary>
     /// Encodes health reports, each with its age at <paramref name="now"/>. <c>editions</c> lists the report versions that the receiver
     /// already has. For those, a short update replaces the full report.
     /// </summary>
-    public static ReportDelta Of(IEnumerable<DatedReport> reports, IEnumerable<ulong> editions, TimeSpan now)
+    public static ReportDelta Encode(IEnumerable<TimestampedReport> reports, IEnumerable<ulong> editions, TimeSpan now)
     {
-        HashSet<ulong> known = [.. editions];
+        HashSet<ulong> knownEditions = [.. editions];
         ReportDelta delta = new();
-        foreach (DatedReport one in reports)
-            delta.Add(one, known.Contains(one.Report.Edition), now);
+        foreach (TimestampedReport stored in reports)
+            delta.Add(stored, knownEditions.Contains(stored.Report.Edition), now);
         return delta;
     }
 
-    public static IEnumerable<ulong> Editions(this IEnumerable<DatedReport> reports) => reports.Select(static one => one.Report.Edition);
+    public static IEnumerable<ulong> Editions(this IEnumerable<TimestampedReport> reports) =>
+        reports.Select(static stored => stored.Report.Edition);
 
     /// <summary>Adds a health report to the delta, either in full or as an update of only its age, staleness, backup age and lag.</summary>
     /// <param name="isKnown">Whether the receiver already has the rest of the report, so that the update is enough.</param>
     /// <returns>The number of bytes added.</returns>
-    public static int Add(this ReportDelta delta, DatedReport dated, bool isKnown, TimeSpan now)
+    public static int Add(this ReportDelta delta, TimestampedReport dated, bool isKnown, TimeSpan now)
     {
         if (isKnown && dated.Report.Edition != 0)
         {
-            delta.Renewals.Add(RenewalOf(dated.Report, now - dated.Made));
+            delta.Renewals.Add(RenewalOf(dated.Report, now - dated.CreatedAt));
             return delta.Renewals[^1].CalculateSize();
         }
 
-        SiteReport whole = LatestReports.WithAge(dated.Report, now - dated.Made);
-        while (whole.Stalest.Count > MostLateTables)
-            whole.Stalest.RemoveAt(whole.Stalest.Count - 1);
-        delta.Reports.Add(whole);
-        return whole.CalculateSize();
+        SiteReport full = HealthReportCache.WithAge(dated.Report, now - dated.CreatedAt);
+        while (full.Stalest.Count > MaxListedStaleTables)
+            full.Stalest.RemoveAt(full.Stalest.Count - 1);
+        delta.Reports.Add(full);
+        return full.CalculateSize();
     }
 
     /// <summary>
     /// Whether the next report can be sent as a short update to the last one. It can if they differ only in age, staleness, backup age and
     /// lag.
     /// </summary>
-    public static bool CanRenew(SiteReport last, SiteReport next) => Renewed(last, RenewalOf(next, TimeSpan.Zero)).Equals(next);
+    public static bool CanSendAsDelta(SiteReport last, SiteReport next) => ApplyRenewal(last, RenewalOf(next, TimeSpan.Zero)).Equals(next);
 
-    public static SiteReport Renewed(SiteReport report, ReportRenewal renewal)
+    public static SiteReport ApplyRenewal(SiteReport report, ReportRenewal renewal)
     {
         SiteReport renewed = new(report) { AgeMs = renewal.AgeMs, BehindBytes = renewal.BehindBytes };
         if (report.HasStalenessMs)
@@ -64,14 +65,14 @@ internal static class ReportDeltas
 
     private static ReportRenewal RenewalOf(SiteReport report, TimeSpan age)
     {
-        ulong passed = Math.Max(report.AgeMs, (ulong)Freshness.Milliseconds(age)) - report.AgeMs;
+        ulong elapsedMs = Math.Max(report.AgeMs, (ulong)ReadFreshnessGate.CeilingMs(age)) - report.AgeMs;
         return new ReportRenewal
         {
             Site = report.Id,
             Edition = report.Edition,
-            AgeMs = report.AgeMs + passed,
-            StalenessMs = report.HasStalenessMs ? report.StalenessMs + passed : 0,
-            BackupAgeMs = report.HasBackupAgeMs ? report.BackupAgeMs + passed : 0,
+            AgeMs = report.AgeMs + elapsedMs,
+            StalenessMs = report.HasStalenessMs ? report.StalenessMs + elapsedMs : 0,
+            BackupAgeMs = report.HasBackupAgeMs ? report.BackupAgeMs + elapsedMs : 0,
             BehindBytes = report.BehindBytes,
         };
     }

@@ -10,19 +10,19 @@ namespace Regatta.Server.Sites.Reports;
 /// </summary>
 internal static class SitePatterns
 {
-    private const int MostPatterns = 1000;
+    private const int MaxPatterns = 1000;
 
     // Longer than any site's name. Errors quote a pattern, and encoding a huge error takes many times its size.
     private const int MaxPatternLength = 1024;
 
-    public static bool Include(IList<string> patterns, string site) =>
+    public static bool Matches(IList<string> patterns, string site) =>
         patterns.Count == 0 || patterns.Any(pattern => Placement.Matches(pattern, site));
 
     public static void ThrowUnlessEachMatches(IList<string> patterns, string[] sites)
     {
-        if (patterns.Count > MostPatterns)
-            throw ServerError.Invalid($"the list of sites has more than {MostPatterns} entries; use prefixes such as 'eu-*'").ToException();
-        if (patterns.Any(static one => one.Length > MaxPatternLength))
+        if (patterns.Count > MaxPatterns)
+            throw ServerError.Invalid($"the list of sites has more than {MaxPatterns} entries; use prefixes such as 'eu-*'").ToException();
+        if (patterns.Any(static entry => entry.Length > MaxPatternLength))
             throw ServerError.Invalid($"a site's name has more than {MaxPatternLength} characters; use a prefix and *").ToException();
         if (FirstUnmatched(patterns, sites) is { } pattern)
             throw ServerError.Precondition(
@@ -32,19 +32,19 @@ internal static class SitePatterns
     /// <summary>Builds the reply for a client that is waiting for a revision to reach the selected sites.</summary>
     /// <param name="isPartial">Whether the list of sites might be incomplete.</param>
     /// <exception cref="ServerException">A pattern matches no site that is allowed to have the table.</exception>
-    public static RevisionSitesResponse Select(RevisionAtSite[] all, IList<string> patterns, string table, bool isPartial)
+    public static RevisionSitesResponse Select(RevisionAtSite[] sites, IList<string> patterns, string table, bool isPartial)
     {
-        ThrowUnlessEachMatches(patterns, [.. all.Select(static site => site.Name)]);
-        string[] eligible = [.. all.Where(static site => site.Presence != Presence.Excluded).Select(static site => site.Name)];
-        if (FirstUnmatched(patterns, eligible) is { } useless)
+        ThrowUnlessEachMatches(patterns, [.. sites.Select(static site => site.Name)]);
+        string[] eligible = [.. sites.Where(static site => site.Presence != Presence.Excluded).Select(static site => site.Name)];
+        if (FirstUnmatched(patterns, eligible) is { } unmatched)
             throw ServerError.Precondition(
-                $"no site that matches '{useless}' is allowed to replicate table '{table}'; name other sites, "
+                $"no site that matches '{unmatched}' is allowed to replicate table '{table}'; name other sites, "
                 + "or allow the table with `regatta limit set site-tables`")
                 .ToException();
 
-        RevisionSitesResponse reply = new() { Sites = { all.Where(site => Include(patterns, site.Name)) } };
-        bool knowsAll = !isPartial || (patterns.Count > 0 && !patterns.Any(static pattern => pattern.EndsWith('*')));
-        reply.IsConfirmed = knowsAll && reply.Sites.All(static site => site.Presence is Presence.Present or Presence.Excluded);
+        RevisionSitesResponse reply = new() { Sites = { sites.Where(site => Matches(patterns, site.Name)) } };
+        bool isComplete = !isPartial || (patterns.Count > 0 && !patterns.Any(static pattern => pattern.EndsWith('*')));
+        reply.IsConfirmed = isComplete && reply.Sites.All(static site => site.Presence is Presence.Present or Presence.Excluded);
         return reply;
     }
 

@@ -16,34 +16,34 @@ namespace Regatta.Server.Sites.Routing;
 /// </remarks>
 internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, WriteGate gate)
 {
-    private const string RolledBack = "the leader site was probably restored from an older backup";
+    private const string RollbackHint = "the leader site was probably restored from an older backup";
 
     /// <summary>
     /// Refuses a forwarded write if the follower site's copy of the table is ahead of this site's, or has a different history.
     /// </summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
-    public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
+    public async Task ThrowIfDivergedAsync(ByteString name, FollowerPosition follower, CallDeadline deadline)
     {
-        ServedTable table = await FindAsync(name, theirs.Incarnation, deadline);
+        ServedTable table = await FindAsync(name, follower.Incarnation, deadline);
         // The table was recreated at this leader site. Accept the write: the follower site will replicate the new table, and wait until the
         // write appears in it.
-        if (table.Incarnation.Number > theirs.Incarnation)
+        if (table.Incarnation.Number > follower.Incarnation)
             return;
-        if (table.Incarnation.Number < theirs.Incarnation)
-            throw Refused("the leader site has an older incarnation of the table than this site (an earlier table of the same name): "
-                + $"{RolledBack}");
+        if (table.Incarnation.Number < follower.Incarnation)
+            throw DivergedError("the leader site has an older incarnation of the table than this site (an earlier table of the same name): "
+                + $"{RollbackHint}");
         ITableReader reader = table.Group.Reader;
         // This node might merely lag within its site, so catch up before concluding that the follower site is ahead.
-        if (reader.Revision < theirs.Revision)
+        if (reader.Revision < follower.Revision)
             await table.Group.BarrierBeforeWriteAsync(deadline);
-        if (reader.Revision < theirs.Revision)
-            throw Refused(
-                $"this site has revision {theirs.Revision} of the table, but the leader site has only revision {reader.Revision}: "
-                + $"{RolledBack}");
-        ChainRead ours = reader.ReadChain(theirs.Revision);
-        if (ours.Found && ours.Chain != theirs.Chain)
-            throw Refused(
-                $"the leader site's changes up to revision {theirs.Revision} differ from this site's: {RolledBack}, "
+        if (reader.Revision < follower.Revision)
+            throw DivergedError(
+                $"this site has revision {follower.Revision} of the table, but the leader site has only revision {reader.Revision}: "
+                + $"{RollbackHint}");
+        ChainHashLookup local = reader.ReadChainHash(follower.Revision);
+        if (local.Found && local.Chain != follower.Chain)
+            throw DivergedError(
+                $"the leader site's changes up to revision {follower.Revision} differ from this site's: {RollbackHint}, "
                 + "and has accepted other writes since");
     }
 
@@ -57,6 +57,6 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         return gate.GetWritable(tables.Get(name));
     }
 
-    private static ServerException Refused(string why) =>
-        ServerError.Precondition($"nothing was written, because {why}. For details, run `regatta status` at this site").ToException();
+    private static ServerException DivergedError(string reason) =>
+        ServerError.Precondition($"nothing was written, because {reason}. For details, run `regatta status` at this site").ToException();
 }

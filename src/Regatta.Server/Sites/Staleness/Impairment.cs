@@ -21,8 +21,8 @@ internal enum StallCause
 internal sealed record Impairment(StallCause Cause, string Message);
 
 /// <summary>How badly a node is impaired. Ranks are totally ordered, so the nodes of a site never all yield to each other.</summary>
-internal readonly record struct ProgressRank(bool HasStalledDisk, int StaleTables, bool IsCutOff)
+internal readonly record struct ImpairmentRank(bool HasStalledDisk, int StaleTableCount, bool IsCutOff)
 {
-    public bool IsWorseThan(ProgressRank other) =>
-        (HasStalledDisk, StaleTables, IsCutOff).CompareTo((other.HasStalledDisk, other.StaleTables, other.IsCutOff)) > 0;
+    public bool IsWorseThan(ImpairmentRank other) =>
+        (HasStalledDisk, StaleTableCount, IsCutOff).CompareTo((other.HasStalledDisk, other.StaleTableCount, other.IsCutOff)) > 0;
 }

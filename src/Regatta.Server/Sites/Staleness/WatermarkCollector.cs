@@ -9,24 +9,23 @@ namespace Regatta.Server.Sites.Staleness;
 /// Collects the leader site's freshness watermarks, from which staleness is calculated. If this node is a table's Raft leader, it derives
 /// the watermark from heartbeats. Otherwise it asks the table's leader. Concurrent callers share the work. Thread-safe.
 /// </summary>
-internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGate, PeerProbe peers, TimeProvider time)
+internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGate, PeerWatermarkProbe peers, TimeProvider time)
 {
     /// <summary>For this long after a refresh starts, further callers share its result instead of starting another.</summary>
-    private static readonly TimeSpan Shared = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan CoalescingWindow = TimeSpan.FromMilliseconds(50);
 
-    private static readonly TimeSpan AskTimeout = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromMilliseconds(200);
 
     private readonly Lock _gate = new();
-    private Task _refresh = Task.CompletedTask;
-    private long? _began;
-    private Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>>? _led;
-    private long _ledFrom;
+    private Task _refreshTask = Task.CompletedTask;
+    private long? _refreshStartedAt;
+    private Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>>? _localCollectionTask;
+    private long _localCollectionStartedAt;
 
-    /// <summary>Whether the last watermark collection started longer ago than the given time, or none has started yet.</summary>
     public bool IsOlderThan(TimeSpan age)
     {
         lock (_gate)
-            return _began is not { } began || time.GetElapsedTime(began) > age;
+            return _refreshStartedAt is not { } startedAt || time.GetElapsedTime(startedAt) > age;
     }
 
     /// <summary>
@@ -36,43 +35,44 @@ internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGat
     {
         lock (_gate)
         {
-            if (_began is { } began && time.GetElapsedTime(began) < Shared)
-                return _refresh;
-            _began = time.GetTimestamp();
-            return _refresh = Task.WhenAll(LedAsync(), peers.ProbeAllAsync(MayLead, AskTimeout, CancellationToken.None));
+            if (_refreshStartedAt is { } startedAt && time.GetElapsedTime(startedAt) < CoalescingWindow)
+                return _refreshTask;
+            _refreshStartedAt = time.GetTimestamp();
+            return _refreshTask = Task.WhenAll(GetLocalAsync(), peers.ProbeAllAsync(MightBeLeader, RequestTimeout, CancellationToken.None));
         }
     }
 
     /// <summary>Updates and returns the freshness watermarks of the tables for which this node is the Raft leader.</summary>
-    public Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> LedAsync()
+    public Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> GetLocalAsync()
     {
         lock (_gate)
         {
-            if (_led is not null && time.GetElapsedTime(_ledFrom) < Shared)
-                return _led;
-            _ledFrom = time.GetTimestamp();
+            if (_localCollectionTask is not null && time.GetElapsedTime(_localCollectionStartedAt) < CoalescingWindow)
+                return _localCollectionTask;
+            _localCollectionStartedAt = time.GetTimestamp();
             // Collect on another thread, because it is slow with many tables and must not run under the lock.
-            return _led = Task.Run(LookAsync);
+            return _localCollectionTask = Task.Run(CollectLocalAsync);
         }
     }
 
-    private bool MayLead(long node) => tables.Snapshot.Tables.Any(table => table.Group.LeaderNodeId is var id && (id == node || id == 0));
+    private bool MightBeLeader(long node) =>
+        tables.Snapshot.Tables.Any(table => table.Group.LeaderNodeId is var id && (id == node || id == 0));
 
-    private async Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> LookAsync()
+    private async Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> CollectLocalAsync()
     {
-        List<(ServedTable, FreshnessWatermark)> led = [];
-        using TimeLimit limit = new(AskTimeout, time);
+        List<(ServedTable, FreshnessWatermark)> watermarks = [];
+        using TimeLimit limit = new(RequestTimeout, time);
         foreach (ServedTable table in tables.Snapshot.Tables)
         {
             try
             {
                 // Read the watermark first, and then check that this site still accepts writes. The order matters, because an entry that
                 // was just applied might have handed the table over to another site.
-                if (await table.Group.LastQuorumContactAsync(limit.Token) is { } timestamp
-                    && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && writeGate.CanWrite(table))
+                if (await table.Group.GetLastQuorumContactAsync(limit.Token) is { } timestamp
+                    && FreshnessWatermark.TryCreate(table.Group.Reader, timestamp) is { } watermark && writeGate.CanWrite(table))
                 {
-                    table.Freshness.Confirm(own);
-                    led.Add((table, own));
+                    table.Freshness.AddLocalWatermark(watermark);
+                    watermarks.Add((table, watermark));
                 }
             }
             catch (Exception e) when (e is OperationCanceledException or TableClosedException or UnreachableException)
@@ -82,6 +82,6 @@ internal sealed class WatermarkCollector(ServedTables tables, WriteGate writeGat
             }
         }
 
-        return led;
+        return watermarks;
     }
 }

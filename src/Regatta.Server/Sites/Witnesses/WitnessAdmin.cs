@@ -14,12 +14,13 @@ namespace Regatta.Server.Sites.Witnesses;
 /// for the current leader site. Thread-safe.
 /// </summary>
 internal sealed class WitnessAdmin(
-    Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
-    WriteGate gate, EpochConflicts conflicts, TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
+    Authorizer access, WitnessLease lease, WitnessLeaseRenewer renewal, WitnessReconfiguration changes, WitnessPollFactory polls,
+    SiteLeadership leadership, WriteGate gate, EpochConflicts conflicts, TableCatalogue catalogue, CallDeadlinePool deadlines,
+    TimeProvider time)
 {
     // How long to wait for a new site's nodes to register. A site can appear in `site list` up to a second plus a round trip before the
     // catalogue has all its nodes.
-    private static readonly TimeSpan RegistrationTime = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan RegistrationTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Safe to retry.</summary>
     public async Task<WitnessesResponse> RunAsync(Call call, WitnessesRequest request)
@@ -45,15 +46,15 @@ internal sealed class WitnessAdmin(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired(changes.Waiting is { } waiting
-                ? $"the change continues in the background, and waits for {waiting}; check with `regatta status`"
+            throw deadline.ExpiredError(changes.PendingReason is { } reason
+                ? $"the change continues in the background, and waits for {reason}; check with `regatta status`"
                 : "not all witnesses have answered; repeat the command");
         }
     }
 
-    private static ServerException Refusal(string reason) => ServerError.Precondition($"nothing was changed: {reason}").ToException();
+    private static ServerException RefusedError(string reason) => ServerError.Precondition($"nothing was changed: {reason}").ToException();
 
-    private static string[] PlanOf(string[] names) => names.Length == 0
+    private static string[] DescribePlan(string[] names) => names.Length == 0
         ? ["there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost"]
         :
         [
@@ -67,8 +68,8 @@ internal sealed class WitnessAdmin(
     {
         if (lease.Witnesses is not { } set)
             return [];
-        await using Poll poll = polls.Start(Kind.Query, set, leadership.Latest);
-        await poll.UntilAsync(() => poll.IsComplete, RoundTrips.Longest, cancellationToken);
+        await using WitnessPoll poll = polls.Start(Kind.Query, set, leadership.LatestEpoch);
+        await poll.WaitUntilAsync(() => poll.HasPolledEveryNode, RoundTripTracker.MaxTimeout, cancellationToken);
         return [.. set.AllNames().Select(site => new WitnessStatus { Name = site, Problem = poll.ProblemOf(site) })];
     }
 
@@ -82,70 +83,70 @@ internal sealed class WitnessAdmin(
                 : $"name three or five different sites as witnesses, not {names.Length}")
                 .ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        if (!leadership.Leads)
-            throw Refusal("this site cannot change the witnesses: run the command at the leader site");
+        if (!leadership.IsLeaderSite)
+            throw RefusedError("this site cannot change the witnesses: run the command at the leader site");
         gate.ThrowIfHoldingWrites();
-        (WitnessSet Set, long Written) present = lease.Record;
-        bool isNew = !present.Set.Sites.Names().SequenceEqual(names);
+        (WitnessSet Set, long ModRevision) current = lease.StoredWitnesses;
+        bool isNew = !current.Set.Sites.Names().SequenceEqual(names);
         // Allow only one change at a time. However, witnesses may be turned off while they are first being set up, because the setup could
         // wait forever for a site that is down.
-        if (isNew && present.Set.IsChanging && !(request.Off && present.Set.Former.Count == 0))
-            throw Refusal($"another change of witnesses is under way, and waits for {changes.Waiting}");
-        Witness[] sites = isNew && names.Length > 0 ? await FindRegisteredAsync(present.Set, names, deadline.Token) : [];
+        if (isNew && current.Set.IsChanging && !(request.Off && current.Set.Former.Count == 0))
+            throw RefusedError($"another change of witnesses is under way, and waits for {changes.PendingReason}");
+        Witness[] sites = isNew && names.Length > 0 ? await WaitForVotersAsync(current.Set, names, deadline.Token) : [];
         if (request.DryRun)
-            return PlanOf(names);
+            return DescribePlan(names);
         if (isNew)
-            await BeginAsync(present, sites, deadline);
+            await BeginAsync(current, sites, deadline);
 
-        await NextChange.UntilAsync(
+        await ChangeWaiter.WaitUntilAsync(
             next =>
             {
-                next.Of(catalogue.Group);
-                next.Of(leadership.Changed);
-                return !lease.Record.Set.IsChanging || !leadership.Leads;
+                next.Register(catalogue.Group);
+                next.Register(leadership.Changed);
+                return !lease.StoredWitnesses.Set.IsChanging || !leadership.IsLeaderSite;
             },
             time, deadline.Token);
-        return lease.Record.Set is { IsChanging: false } done && done.Sites.Names().SequenceEqual(names)
-            ? PlanOf(names)
-            : throw new ServerException(ErrorKind.Unknown, leadership.Leads
+        return lease.StoredWitnesses.Set is { IsChanging: false } final && final.Sites.Names().SequenceEqual(names)
+            ? DescribePlan(names)
+            : throw new ServerException(ErrorKind.Unknown, leadership.IsLeaderSite
                 ? "another change of witnesses may have replaced yours; check `regatta site witnesses`, and repeat the command if needed"
                 : "this site stopped being the leader site, so your change of witnesses may not have taken effect; "
                     + "repeat the command at the leader site");
     }
 
-    private async Task BeginAsync((WitnessSet Set, long Written) present, Witness[] sites, CallDeadline deadline)
+    private async Task BeginAsync((WitnessSet Set, long ModRevision) current, Witness[] sites, CallDeadline deadline)
     {
         if (lease.Witnesses is not null)
         {
-            await NextChange.UntilAsync(
+            await ChangeWaiter.WaitUntilAsync(
                 next =>
                 {
-                    next.Of(renewal.Poll?.Changed ?? leadership.Changed);
-                    return renewal.Poll is { Quorum: not null };
+                    next.Register(renewal.CurrentPoll?.Changed ?? leadership.Changed);
+                    return renewal.CurrentPoll is { QuorumTimestamps: not null };
                 },
                 time, deadline.Token);
         }
 
-        ProposalOutcome outcome = await changes.BeginAsync(present, sites, deadline.Token);
-        if (outcome.Result is not TxnResult begun)
-            throw Failures.Proposal(outcome, deadline);
-        if (!begun.Succeeded)
-            throw Refusal("another change of witnesses happened at the same time; repeat the command");
+        ProposalOutcome outcome = await changes.BeginAsync(current, sites, deadline.Token);
+        if (outcome.Result is not TxnResult result)
+            throw RaftErrors.FromProposal(outcome, deadline);
+        if (!result.Succeeded)
+            throw RefusedError("another change of witnesses happened at the same time; repeat the command");
     }
 
-    private async Task<Witness[]> FindRegisteredAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
+    private async Task<Witness[]> WaitForVotersAsync(WitnessSet current, string[] names, CancellationToken cancellationToken)
     {
-        using TimeLimit registered = new(RegistrationTime, time, cancellationToken);
+        using TimeLimit limit = new(RegistrationTimeout, time, cancellationToken);
         while (true)
         {
-            CataloguePlace seen = catalogue.Place;
+            CatalogueVersion version = catalogue.Version;
             try
             {
-                return await FindAsync(present, names, cancellationToken);
+                return await ResolveVotersAsync(current, names, cancellationToken);
             }
-            catch (ServerException) when (!registered.Token.IsCancellationRequested)
+            catch (ServerException) when (!limit.Token.IsCancellationRequested)
             {
-                if (!await catalogue.TryWaitForChangeAsync(seen, registered.Token))
+                if (!await catalogue.TryWaitForChangeAsync(version, limit.Token))
                     throw;
             }
         }
@@ -155,40 +156,40 @@ internal sealed class WitnessAdmin(
     /// Returns the voting nodes of each named site. Throws if a site cannot be a witness, does not answer, or would not vote for this
     /// leader site.
     /// </summary>
-    private async Task<Witness[]> FindAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
+    private async Task<Witness[]> ResolveVotersAsync(WitnessSet current, string[] names, CancellationToken cancellationToken)
     {
-        SiteNodeRecord[] named = polls.NodesOf(names);
-        if (names.Except(named.Select(static node => node.Name)).FirstOrDefault() is { } unfit)
+        SiteNodeRecord[] nodes = polls.NodesOf(names);
+        if (names.Except(nodes.Select(static node => node.Name)).FirstOrDefault() is { } ineligible)
         {
-            throw Refusal(catalogue.AllSiteNodes().Any(node => node.Name == unfit)
-                ? $"site '{unfit}' cannot be a witness: a witness needs the right 'promote' and an address (replication.address)"
-                : $"there is no site '{unfit}', or it is new and has not registered its address yet: check its name or ID in "
+            throw RefusedError(catalogue.AllSiteNodes().Any(node => node.Name == ineligible)
+                ? $"site '{ineligible}' cannot be a witness: a witness needs the right 'promote' and an address (replication.address)"
+                : $"there is no site '{ineligible}', or it is new and has not registered its address yet: check its name or ID in "
                     + "`regatta site list`, and try again");
         }
 
-        if (!named.Any(node => node.Site == leadership.Site))
-            throw Refusal("the leader site must be one of the witnesses");
+        if (!nodes.Any(node => node.Site == leadership.SiteId))
+            throw RefusedError("the leader site must be one of the witnesses");
 
-        VoteRequest query = polls.Request(Kind.Query, changes.After(present, present), catalogue.Epoch);
-        await using Poll poll = polls.Start(query, present.Sites.Count == 0 ? polls.Promotable() : named);
-        await poll.UntilAsync(() => poll.IsComplete, RoundTrips.Longest, cancellationToken);
-        if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.AnswersOf(site) is []) is { } silent)
+        VoteRequest query = polls.CreateRequest(Kind.Query, changes.WithNextVersion(current, current), catalogue.Epoch);
+        await using WitnessPoll poll = polls.Start(query, current.Sites.Count == 0 ? polls.PromotableNodes() : nodes);
+        await poll.WaitUntilAsync(() => poll.HasPolledEveryNode, RoundTripTracker.MaxTimeout, cancellationToken);
+        if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.ResponsesOf(site) is []) is { } silent)
         {
-            throw Refusal(
+            throw RefusedError(
                 $"site {silent} does not answer, and must learn of the witnesses so that it cannot be promoted without their consent. "
                 + $"Start site {silent}, or if it is gone for good, run `regatta site forget`");
         }
 
-        if (names.SelectMany(poll.AnswersOf).FirstOrDefault(static one => one.Refusal.Length > 0) is { } refusing)
+        if (names.SelectMany(poll.ResponsesOf).FirstOrDefault(static vote => vote.Refusal.Length > 0) is { } refusing)
         {
             string conflict =
                 $"site {refusing.Node.SiteName} would not vote for this leader site as a witness, because {refusing.Refusal}: "
                 + $"unless another site leads now, {EpochConflicts.Advice}";
-            conflicts.Record(conflict, poll.Promised.Number);
-            throw Refusal(conflict);
+            conflicts.Record(conflict, poll.PromisedEpoch.Number);
+            throw RefusedError(conflict);
         }
 
-        return [.. names.Select(name => poll.VotersOf(name) ?? throw Refusal(
+        return [.. names.Select(name => poll.VotersOf(name) ?? throw RefusedError(
             $"not all nodes of site {name} answer, so it cannot become a witness: check `regatta status`, "
             + "and that the leader site has the rights 'follow' and 'promote'"
             + (poll.FailureOf(name) is { } failure ? $"; {failure}" : "")))];

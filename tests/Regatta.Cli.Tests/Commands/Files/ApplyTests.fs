@@ -28,13 +28,19 @@ let private basics =
     oneSite "writes one revision after confirmation, and nothing without changes" (fun shell ->
         shell.Write [ "in/a", "1"; "in/db/url", "x"; "in/.git/config", "hidden" ]
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/ --dry-run")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan"
-        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app/", "a terminal; nothing was changed\n  read the plan above, then add --yes")
+
+        shell.ExpectFailure(
+            ExitCode.Usage,
+            "apply ~/in --prefix app/",
+            "a terminal; nothing was changed\n  read the plan above, then add --yes"
+        )
+
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/ -y")) "revision 1\ncreated 2\nupdated 0\ndeleted 0\n" "the first run"
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/")) "revision 1\ncreated 0\nupdated 0\ndeleted 0\n" "the second run"
         Expect.equal shell.Keys "app/a=1 app/db/url=x" "the keys"
 
         shell.Write [ "keys.yaml", "a: 1.10\ndb:\n  tls: no\n"; "keys.json", """{"a": 1.10, "db/tls": "no"}""" ]
-        shell.Fails(ExitCode.Ok, "apply ~/keys.yaml --prefix app/ -y -m ticket-7", "plan: each entry of the file becomes a key")
+        shell.ExpectFailure(ExitCode.Ok, "apply ~/keys.yaml --prefix app/ -y -m ticket-7", "plan: each entry of the file becomes a key")
         Expect.stringContains (shell.Output(0, "kv history app/a")) "ticket-7" "the message"
         Expect.equal shell.Keys "app/a=1.10 app/db/tls=no app/db/url=x" "scalars are stored as written"
         shell.Do "diff ~/keys.json --prefix app/")
@@ -48,8 +54,8 @@ let private pruning =
         let ci = shell.Output(0, $"access token create ci --token={root}").Trim()
         shell.Write [ "in/a", "1"; "leased/lock", "1" ]
         shell.Do $"apply ~/in --prefix app/ --prune -y --token={ci}"
-        shell.Fails(ExitCode.Failed, $"apply ~/in --prefix other/ -y --token={ci}", "these keys")
-        shell.Fails(ExitCode.Failed, $"apply ~/leased --prefix app/ -y --token={ci}", "key app/lock has a lease")
+        shell.ExpectFailure(ExitCode.Failed, $"apply ~/in --prefix other/ -y --token={ci}", "these keys")
+        shell.ExpectFailure(ExitCode.Failed, $"apply ~/leased --prefix app/ -y --token={ci}", "key app/lock has a lease")
         Expect.equal (shell.Output(0, $"kv get --all --keys-only -o simple --token={root}")) "app/a\napp/lock\napple\n" "the keys")
 
 let private badInput =
@@ -60,7 +66,7 @@ let private badInput =
         shell.Write [ "cut.json", "{"; "a.txt", ""; "deep/a.yaml", String.replicate 50_000 "[" ]
         shell.Write [ "json/a.json", "{\n\"a\": 1,,}"; "yaml/a.yml", "a: 1\n---\nb: c: d"; "open/a.yaml", "a: [1\nb: 2\n" ]
         shell.Link("link/secret", shell.Path "a.txt")
-        Machine.must "mkfifo" [ shell.Path "pipe/fifo" ] |> ignore
+        Machine.runOrFail "mkfifo" [ shell.Path "pipe/fifo" ] |> ignore
 
         for arguments, reason in
             [ "~/typo", "typo does not exist"
@@ -82,7 +88,7 @@ let private badInput =
               "~/yaml", "yaml/a.yml, line 3: invalid YAML"
               "~/open", "invalid YAML"
               "~/a.txt", "must end in .yaml" ] do
-            shell.Fails(ExitCode.Usage, $"apply {arguments} --prune -y", reason)
+            shell.ExpectFailure(ExitCode.Usage, $"apply {arguments} --prune -y", reason)
 
         Expect.equal shell.Keys "keep=1" "the keys"
         shell.Do "apply ~/json --no-validate -y"
@@ -197,21 +203,21 @@ let private atFollower =
         follower.Do "apply ~/in -y"
         cut ()
         leader.Do "kv put a 2"
-        follower.Fails(ExitCode.Unreachable, "apply ~/in -y", "leader site")
-        follower.Fails(ExitCode.Unreachable, "diff ~/in", "leader site")
+        follower.ExpectFailure(ExitCode.Unreachable, "apply ~/in -y", "leader site")
+        follower.ExpectFailure(ExitCode.Unreachable, "diff ~/in", "leader site")
         follower.Do "diff ~/in --consistency local"
         Expect.equal (leader.Output(1, $"diff --to-endpoints {follower.Endpoint}")) "~ a\n    - 2\n    + 1\n" "the sites differ")
 
 let private unknownOutcome =
     testCaseTask "reports a lost reply as an unknown outcome, and does not repeat the write" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use! site = FakeSite.start ()
             let lost = RpcException(Status(StatusCode.Unknown, "lost"))
             site.State.Fault <- fun call _ -> if call = "Txn" then raise lost else Threading.Tasks.Task.CompletedTask
             let shell = Shell(scratch.Path, site.Endpoint)
             shell.Write [ "a", "1" ]
-            shell.Fails(ExitCode.OutcomeUnknown, "apply ~ -y", "it is safe to run the command again")
+            shell.ExpectFailure(ExitCode.OutcomeUnknown, "apply ~ -y", "it is safe to run the command again")
             Expect.equal (List.ofSeq site.State.Calls) [ "IterateRange"; "Page"; "Txn" ] "the calls"
         })
 

@@ -29,7 +29,7 @@ let private hostileNames =
     |> List.append [ [| 0xFFuy |]; [| 0xC0uy; 0xAFuy |] ]
 
 let private paths =
-    let piece = Gen.frequency [ 4, Gen.elements hostileNames; 1, Bytes.nasty ]
+    let piece = Gen.frequency [ 4, Gen.elements hostileNames; 1, Bytes.trickyBytes ]
 
     let keys =
         Gen.choose (1, 3)
@@ -38,8 +38,8 @@ let private paths =
 
     Property.test "every key of up to 1,024 bytes has a legal, safe path that maps back to it" 2000 keys Bytes.shrink (fun bytes ->
         let key = ByteString.CopyFrom bytes
-        let path = KeyPaths.Layout([ key ])[key]
-        Expect.equal (KeyPaths.KeyOf path) key path
+        let path = KeyFilePathMapper.MapToPaths([ key ])[key]
+        Expect.equal (KeyFilePathMapper.ToKey path) key path
 
         for name in path.Split '/' do
             Expect.isFalse (List.contains name [ ""; "."; ".git"; ".GIT"; ".g\u200Cit" ] || name.StartsWith "..") path
@@ -48,7 +48,7 @@ let private paths =
 let private roundTrip =
     oneSite "hostile keys and binary values survive export, sync and apply, and stay inside the directory" (fun shell ->
         Needs.linux "long paths, and names that differ only in case"
-        use client = ClientCalls.connect Launched.patience [ shell.Endpoint ]
+        use client = ClientCalls.connect Launched.timeout [ shell.Endpoint ]
 
         for index, key in List.indexed hostileNames do
             let value = ByteString.CopyFrom(Array.init (index * 9) byte)
@@ -57,7 +57,7 @@ let private roundTrip =
 
         List.iter shell.Do [ "export --dir ~/up/up/exported"; "sync ~/up/up/synced --once"; "table create copy" ]
         Expect.equal (shell.Output(0, "diff ~/up/up/exported --prune")) "" "the export"
-        shell.Fails(ExitCode.Usage, "diff ~/up/up/synced", "synced/..data")
+        shell.ExpectFailure(ExitCode.Usage, "diff ~/up/up/synced", "synced/..data")
         shell.Do "diff ~/up/up/synced/..data --prune"
         Expect.equal (shell.Files "up/up/synced") (shell.Files "up/up/exported") "the synced files"
         Expect.hasLength (shell.Files "up/up/exported") hostileNames.Length "one file per key"
@@ -67,23 +67,23 @@ let private roundTrip =
         Expect.equal (shell.Output(0, "export -t copy")) (shell.Output(0, "export")) "the copy"
 
         shell.Do $"kv put {String('x', 5000)} 1"
-        shell.Fails(ExitCode.Failed, "export --dir ~/long", "too long for a path; nothing was exported")
-        shell.Fails(ExitCode.Ok, "sync ~/up/up/synced --once", "too long for a path"))
+        shell.ExpectFailure(ExitCode.Failed, "export --dir ~/long", "too long for a path; nothing was exported")
+        shell.ExpectFailure(ExitCode.Ok, "sync ~/up/up/synced --once", "too long for a path"))
 
 let private exportAgain =
     oneSite "export asks before it overwrites, deletes only with --prune, and writes through no link" (fun shell ->
         List.iter shell.Do [ "kv put a 1"; "kv put b 1"; "kv put lock 1 --ttl 1h" ]
         shell.Write [ "out/b", "edited"; "out/mine/notes", "mine"; "out/.git/HEAD", "main" ]
         let before = shell.Files "out"
-        shell.Fails(ExitCode.Usage, "export --dir ~/out", "--yes")
-        shell.Fails(ExitCode.NotFound, "export --dir ~/out --prefix typo/ --prune -y", "has no keys")
+        shell.ExpectFailure(ExitCode.Usage, "export --dir ~/out", "--yes")
+        shell.ExpectFailure(ExitCode.NotFound, "export --dir ~/out --prefix typo/ --prune -y", "has no keys")
         shell.Do "export --dir ~/out --prune --dry-run"
         Expect.equal (shell.Files "out") before "nothing has changed"
         shell.Do "export --dir ~/out -y"
         Expect.equal (shell.Files "out") [ "a", "1"; "b", "1"; "mine/notes", "mine" ] "without --prune"
 
         List.iter shell.Do [ "kv put a/x 2"; "kv put mine 3" ]
-        shell.Fails(ExitCode.Usage, "export --dir ~/out -y", "mine/notes is in the way of an exported file, and matches no key")
+        shell.ExpectFailure(ExitCode.Usage, "export --dir ~/out -y", "mine/notes is in the way of an exported file, and matches no key")
         shell.Do "export --dir ~/out --prune -y"
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
         Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) ".git stays"
@@ -93,7 +93,7 @@ let private exportAgain =
 
         for key, reason in [ "link", "it is a symbolic link"; "b", "a symbolic link points to it" ] do
             shell.Do $"kv put {key} 2"
-            shell.Fails(ExitCode.Usage, "export --dir ~/out -y", $"{key} cannot be updated, because {reason}")
+            shell.ExpectFailure(ExitCode.Usage, "export --dir ~/out -y", $"{key} cannot be updated, because {reason}")
             shell.Do $"kv put {key} 1")
 
 let private text =
@@ -111,20 +111,20 @@ let private text =
         let diffWith setup = (wait (Run.withSetup setup (shell.Words "diff ~/in"))).Output
         Expect.stringContains (diffWith terminal) "\027[31m- 6\027[0m" "a terminal"
         Expect.equal (diffWith { terminal with Environment = ("NO_COLOR", "1") :: terminal.Environment }) expected "NO_COLOR"
-        shell.Fails(ExitCode.Usage, "diff ~/in -t typo", "table not found")
-        shell.Fails(ExitCode.NotFound, "diff --prefix typo/ --from-revision 1", "has no keys to compare")
+        shell.ExpectFailure(ExitCode.Usage, "diff ~/in -t typo", "table not found")
+        shell.ExpectFailure(ExitCode.NotFound, "diff --prefix typo/ --from-revision 1", "has no keys to compare")
         shell.Write [ "ignored/.env", "1" ]
-        shell.Fails(ExitCode.Usage, "diff ~/ignored", "defines no keys")
-        shell.Fails(ExitCode.Usage, "diff", "specify either PATH")
-        shell.Fails(ExitCode.Usage, "diff ~/in --to-table other", "specify either PATH"))
+        shell.ExpectFailure(ExitCode.Usage, "diff ~/ignored", "defines no keys")
+        shell.ExpectFailure(ExitCode.Usage, "diff", "specify either PATH")
+        shell.ExpectFailure(ExitCode.Usage, "diff ~/in --to-table other", "specify either PATH"))
 
 let private revisions =
     oneSite "diff compares two revisions, even while the keys keep changing" (fun shell ->
         List.iter shell.Do [ "kv put p/a 1"; "kv put p/b 1"; "kv put p/a 2"; "kv del p/b"; "kv put q 1"; "kv put p/c 1" ]
         Expect.equal (shell.Output(1, "diff --from-revision 3 -o simple")) "delete\tp/b\ncreate\tp/c\ncreate\tq\n" "to the latest"
-        shell.Fails(ExitCode.Usage, "diff --from-revision 7", "no revision 7")
+        shell.ExpectFailure(ExitCode.Usage, "diff --from-revision 7", "no revision 7")
         use stop = new CancellationTokenSource()
-        use client = ClientCalls.connect Launched.patience [ shell.Endpoint ]
+        use client = ClientCalls.connect Launched.timeout [ shell.Endpoint ]
 
         let writer =
             task {
@@ -144,7 +144,7 @@ let private spared =
         let files = [ ".regattaignore", "build/"; "a", "1"; "build/x", "1"; "lock", "mine" ]
         shell.Write [ for name, text in files -> $"out/{name}", text ]
         List.iter shell.Do [ "export --dir ~/out --prune -y"; "kv put a 2"; "kv put build 1" ]
-        shell.Fails(ExitCode.Usage, "export --dir ~/out --prune -y", "matches an ignore rule, but the export needs")
+        shell.ExpectFailure(ExitCode.Usage, "export --dir ~/out --prune -y", "matches an ignore rule, but the export needs")
         Expect.equal (shell.Files "out") files "the files")
 
 let private leased =
@@ -152,7 +152,7 @@ let private leased =
         List.iter shell.Do [ "kv put a 1"; "kv put lock theirs --ttl 1h" ]
         shell.Write [ "keys.jsonl", "" ]
         Expect.stringContains (shell.Run "export ~/keys.jsonl").Errors "ignoring 1 key with a lease" "the warning"
-        shell.Fails(ExitCode.Usage, "import ~/keys.jsonl --from-line 2", "the input ends at line 1"))
+        shell.ExpectFailure(ExitCode.Usage, "import ~/keys.jsonl --from-line 2", "the input ends at line 1"))
 
 let private recreated =
     oneSite "import fails if its table is recreated between two records" (fun shell ->

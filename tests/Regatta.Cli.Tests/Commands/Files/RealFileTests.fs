@@ -11,7 +11,13 @@ open Workspace
 
 /// Takes a web server through an apply, a prune and their reverts.
 /// `route file path` is the name and the content of a file that makes the server answer at that path.
-let private follows (shell: Shell) (port: int) (route: string -> string -> string * string) (start: unit -> Background) (options: string) =
+let private expectServerFollows
+    (shell: Shell)
+    (port: int)
+    (route: string -> string -> string * string)
+    (start: unit -> BackgroundProcess)
+    (options: string)
+    =
     use http = new HttpClient(new SocketsHttpHandler(UseProxy = false, PooledConnectionLifetime = TimeSpan.Zero))
 
     let served () =
@@ -24,14 +30,14 @@ let private follows (shell: Shell) (port: int) (route: string -> string -> strin
     shell.Write [ route "app" "good"; route "admin" "admin" ]
     List.iter shell.Do [ "apply ~/in -y"; "sync ~/live --once" ]
     use server = start ()
-    let serves paths = server.Until($"the routes %A{paths}", (fun () -> served () = paths)).GetAwaiter().GetResult()
+    let serves paths = server.WaitUntil($"the routes %A{paths}", (fun () -> served () = paths)).GetAwaiter().GetResult()
     serves [ "good"; "admin" ]
-    use sync = new SyncTests.Syncing(shell, $"~/live{options}")
-    sync.Await "synced"
+    use sync = new SyncTests.RunningSync(shell, $"~/live{options}")
+    sync.WaitForText "synced"
 
     let after command paths =
         shell.Do command
-        sync.Await "synced"
+        sync.WaitForText "synced"
         serves paths
 
     shell.Write [ route "app" "bad" ]
@@ -54,7 +60,7 @@ let private traefik =
             $"--global.checknewversion=false --entrypoints.web.address=127.0.0.1:{ports.Base} --ping.manualrouting "
             + "--ping.entrypoint=web --providers.file.directory=~/live"
 
-        follows shell ports.Base route (fun () -> new Background("traefik", shell.Words arguments)) "")
+        expectServerFollows shell ports.Base route (fun () -> new BackgroundProcess("traefik", shell.Words arguments)) "")
 
 let private nginx =
     oneSite "nginx follows sync through apply, prune and revert" (fun shell ->
@@ -69,17 +75,17 @@ let private nginx =
         let arguments = shell.Words "-p ~ -e stderr -c ~/live/nginx.conf"
         shell.Write [ "in/nginx.conf", $"daemon off; pid nginx.pid; events {{}} http {{ access_log off; {temporary} {server} }}" ]
         shell.Write [ "reload", "nginx -s reload " + String.concat " " arguments ]
-        follows shell ports.Base route (fun () -> new Background("nginx", arguments)) " --exec sh<~/reload")
+        expectServerFollows shell ports.Base route (fun () -> new BackgroundProcess("nginx", arguments)) " --exec sh<~/reload")
 
 /// Some of the trees are larger than the default request.
-let private arrives (name: string) (tree: unit -> string) =
+let private treeSyncTest (name: string) (tree: unit -> string) =
     oneSiteWith "--limits.max-request-bytes 16777216" $"apply and sync copy {name} byte for byte" (fun shell ->
         let source = tree ()
         List.iter shell.Do [ $"apply {source} -y -o simple"; "sync ~/live --once"; $"diff {source} --prune" ]
 
         let hashes (directory: string) =
             let script = "cd \"$0\" && find -L . -name .git -prune -o -name '..*' -prune -o -type f -exec sha256sum {} + | sort"
-            (Machine.must "sh" [ "-c"; script; directory ]).TrimEnd().Split '\n'
+            (Machine.runOrFail "sh" [ "-c"; script; directory ]).TrimEnd().Split '\n'
 
         let expected = hashes source
         Expect.isGreaterThan expected.Length 10 "the files of the tree"
@@ -100,8 +106,8 @@ let all =
     testList
         "real files"
         [ Tier.medium nginx
-          Tier.medium (arrives "Debian's nginx configuration" debianNginx)
+          Tier.medium (treeSyncTest "Debian's nginx configuration" debianNginx)
           Tier.long traefik
-          Tier.long (arrives "the manifests of kube-prometheus" (checkout "kube-prometheus/manifests"))
-          Tier.long (arrives "gatekeeper-library" (checkout "gatekeeper-library"))
-          Tier.long (arrives "Traefik's Helm chart" (checkout "traefik-helm-chart/traefik")) ]
+          Tier.long (treeSyncTest "the manifests of kube-prometheus" (checkout "kube-prometheus/manifests"))
+          Tier.long (treeSyncTest "gatekeeper-library" (checkout "gatekeeper-library"))
+          Tier.long (treeSyncTest "Traefik's Helm chart" (checkout "traefik-helm-chart/traefik")) ]

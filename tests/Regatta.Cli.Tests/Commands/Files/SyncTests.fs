@@ -13,7 +13,7 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Workspace
 
-type private Printed(texts: BlockingCollection<string>) =
+type private CapturingStream(texts: BlockingCollection<string>) =
     inherit MemoryStream()
     override _.Write(buffer: ReadOnlySpan<byte>) = texts.Add(Bytes.toText (buffer.ToArray()))
 
@@ -22,22 +22,25 @@ type private Printed(texts: BlockingCollection<string>) =
         ValueTask.CompletedTask
 
 /// A running `regatta sync`.
-type Syncing(shell: Shell, arguments: string) =
+type RunningSync(shell: Shell, arguments: string) =
     let texts = new BlockingCollection<string>()
     let stop = new CancellationTokenSource()
-    let context = Run.context shell.Setup (new Printed(texts)) (new StreamWriter(new Printed(texts), AutoFlush = true))
+
+    let context =
+        Run.context shell.Setup (new CapturingStream(texts)) (new StreamWriter(new CapturingStream(texts), AutoFlush = true))
+
     let running = CommandLine.RunAsync(Array.ofList (shell.Words $"sync {arguments}"), context, stop.Token)
 
     /// Skips its output and errors up to this text.
-    member _.Await(text: string) =
-        use limit = new CancellationTokenSource(Launched.patience)
-        let seen = ResizeArray<string>()
+    member _.WaitForText(text: string) =
+        use limit = new CancellationTokenSource(Launched.timeout)
+        let skippedLines = ResizeArray<string>()
 
         try
-            while not (seen.Exists(fun line -> line.Contains text)) do
-                seen.Add(texts.Take limit.Token)
+            while not (skippedLines.Exists(fun line -> line.Contains text)) do
+                skippedLines.Add(texts.Take limit.Token)
         with :? OperationCanceledException ->
-            failtest $"sync did not print '{text}', but %A{List.ofSeq seen}"
+            failtest $"sync did not print '{text}', but %A{List.ofSeq skippedLines}"
 
     interface IDisposable with
         member _.Dispose() =
@@ -53,14 +56,14 @@ let private hook (shell: Shell) =
 let private following =
     oneSite "follows changes, leases and a restore, and keeps its files when the table is deleted" (fun shell ->
         List.iter shell.Do [ "kv put p/a 1"; "kv put p/d/b 1"; "kv put other 1"; "backup create ~/backups" ]
-        use sync = new Syncing(shell, "~/out --prefix p/")
+        use sync = new RunningSync(shell, "~/out --prefix p/")
 
         let after command printed files =
             shell.Do command
-            sync.Await printed
+            sync.WaitForText printed
             Expect.equal (shell.Files "out") files command
 
-        sync.Await "synced 2 keys at revision 3"
+        sync.WaitForText "synced 2 keys at revision 3"
         after "kv put p/a 2 --ttl 1h" "synced" [ "a", "2"; "d/b", "1" ]
         after "kv del --prefix p/ -y" "synced" []
         Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 3 "only the snapshot, ..data and ..regatta are left"
@@ -100,9 +103,9 @@ let private mistyped =
     oneSite "a prefix that never had keys fails with --once, waits without it, and runs no command" (fun shell ->
         shell.Do "kv put shop/a 1"
         shell.Write [ "log", "" ]
-        shell.Fails(ExitCode.NotFound, $"sync ~/out --prefix shpo/ --once {hook shell}", "shpo/ in table default has no keys")
-        use sync = new Syncing(shell, $"~/out --prefix later/ {hook shell}")
-        sync.Await "waiting for the first one"
+        shell.ExpectFailure(ExitCode.NotFound, $"sync ~/out --prefix shpo/ --once {hook shell}", "shpo/ in table default has no keys")
+        use sync = new RunningSync(shell, $"~/out --prefix later/ {hook shell}")
+        sync.WaitForText "waiting for the first one"
         shell.Do "kv put later/a x"
         wait (Polling.until "the command" (fun () -> FileInfo(shell.Path "log").Length > 0L))
         Expect.equal (File.ReadAllText(shell.Path "log")) "2 x\n" "the runs")
@@ -114,44 +117,44 @@ let private modes =
 
         for options, expected in [ "", "644 644 644"; " --mode bin/=755 --mode *.key=0400 --mode 666", "666 755 400" ] do
             shell.Do $"sync ~/out --once{options}"
-            let found = [ for file in files -> Convert.ToString(int (File.GetUnixFileMode(shell.Path $"out/..data/{file}")), 8) ]
-            Expect.equal (String.concat " " found) expected options
+            let actualModes = [ for file in files -> Convert.ToString(int (File.GetUnixFileMode(shell.Path $"out/..data/{file}")), 8) ]
+            Expect.equal (String.concat " " actualModes) expected options
 
-        shell.Fails(ExitCode.Ok, "sync ~/out --once --mode typo/=600", "--mode typo/=600 matches no file")
+        shell.ExpectFailure(ExitCode.Ok, "sync ~/out --once --mode typo/=600", "--mode typo/=600 matches no file")
 
         for mode in [ "4755"; "rw"; "a=044"; "648" ] do
-            shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "expected an octal mode"))
+            shell.ExpectFailure(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "expected an octal mode"))
 
 let private ownership =
     oneSite "never touches other files, repairs its own, and refuses a second process or prefix" (fun shell ->
         shell.Do "kv put a 1"
         shell.Write [ "used/notes", "mine" ]
-        shell.Fails(ExitCode.Usage, "sync ~/used", "already contains other files, such as notes")
+        shell.ExpectFailure(ExitCode.Usage, "sync ~/used", "already contains other files, such as notes")
 
-        using (new Syncing(shell, "~/out")) (fun sync ->
-            sync.Await "synced"
-            shell.Fails(ExitCode.Failed, "sync ~/out", "only one `regatta sync`"))
+        using (new RunningSync(shell, "~/out")) (fun sync ->
+            sync.WaitForText "synced"
+            shell.ExpectFailure(ExitCode.Failed, "sync ~/out", "only one `regatta sync`"))
 
-        shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo/", "was set up to sync from table default, not from typo/")
+        shell.ExpectFailure(ExitCode.Usage, "sync ~/out --prefix typo/", "was set up to sync from table default, not from typo/")
         shell.Write [ "out/notes", "mine"; "out/a", "edited" ]
         List.iter shell.Do [ "sync ~/out --once"; "kv put notes theirs"; "kv put a 2" ]
-        shell.Fails(ExitCode.Failed, "sync ~/out --once", "notes: the path already exists")
+        shell.ExpectFailure(ExitCode.Failed, "sync ~/out --once", "notes: the path already exists")
         Expect.equal (shell.Files "out") [ "a", "1"; "notes", "mine" ] "the files")
 
 let private exec =
     oneSite "--exec runs once per change, and again after a failure even if no node answers" (fun shell ->
-        let once = $"sync ~/out --once {hook shell}"
-        List.iter shell.Do [ "kv put a x"; once; "kv put a x"; once; "kv put a y" ]
+        let syncOnce = $"sync ~/out --once {hook shell}"
+        List.iter shell.Do [ "kv put a x"; syncOnce; "kv put a x"; syncOnce; "kv put a y" ]
         shell.Write [ "broken", "" ]
-        shell.Fails(ExitCode.Failed, once, "exited with code 1 after revision 3")
-        shell.Fails(ExitCode.Failed, "sync ~/out --once --exec sleep\t600 --exec-timeout 1ms", "timed out")
+        shell.ExpectFailure(ExitCode.Failed, syncOnce, "exited with code 1 after revision 3")
+        shell.ExpectFailure(ExitCode.Failed, "sync ~/out --once --exec sleep\t600 --exec-timeout 1ms", "timed out")
 
-        using (new Syncing(shell, $"~/out --endpoints 127.0.0.1:1 {hook shell}")) (fun sync ->
-            sync.Await "keeping the current files"
-            sync.Await "will retry"
+        using (new RunningSync(shell, $"~/out --endpoints 127.0.0.1:1 {hook shell}")) (fun sync ->
+            sync.WaitForText "keeping the current files"
+            sync.WaitForText "will retry"
             File.Delete(shell.Path "broken")
             let hasRun () = File.ReadAllLines(shell.Path "log").Length > 1
-            Expect.isTrue (SpinWait.SpinUntil(hasRun, Launched.patience)) "the command is retried")
+            Expect.isTrue (SpinWait.SpinUntil(hasRun, Launched.timeout)) "the command is retried")
 
         Expect.equal (File.ReadAllText(shell.Path "log")) "1 x\n3 y\n" "the runs")
 
@@ -162,18 +165,18 @@ let private lagging =
         List.iter leader.Do [ "kv put a 2"; "sync ~/out --once" ]
         follower.Do "sync ~/fresh --once"
         Expect.equal (leader.Files "fresh") [ "a", "1" ] "a site that is cut off still serves a new directory"
-        use sync = new Syncing(follower, "~/out --timeout 1s")
-        sync.Await "keeping the current files"
+        use sync = new RunningSync(follower, "~/out --timeout 1s")
+        sync.WaitForText "keeping the current files"
         Expect.equal (leader.Files "out") [ "a", "2" ] "while the site lags"
         follower.Do "site promote --force -y"
-        sync.Await "synced"
+        sync.WaitForText "synced"
         Expect.equal (leader.Files "out") [ "a", "1" ] "after the operator has given up the write")
 
 let private killed =
     oneSite "killed at any fsync, leaves the files of one revision, and runs --exec after a restart" (fun shell ->
         Machine.needsRoot "killing sync at a system call"
         Machine.needsCommand "killing sync at a system call" "strace"
-        let once = $"sync ~/out --once {hook shell} --endpoints {shell.Endpoint} --timeout 60s"
+        let syncOnce = $"sync ~/out --once {hook shell} --endpoints {shell.Endpoint} --timeout 60s"
         let files (step: int) = [ for name in [ "a"; "d/b"; $"only{step}" ] -> name, string step ]
 
         let apply (step: int) =
@@ -184,20 +187,20 @@ let private killed =
         let rec killUntilSwitched step =
             apply step
             let strace = $"-f -o /dev/null -e trace=fsync -e inject=fsync:signal=KILL:when={step}"
-            let result = Machine.run Launched.patience "strace" (shell.Words strace @ Build.regatta :: shell.Words once)
+            let result = Machine.run Launched.timeout "strace" (shell.Words strace @ Build.regatta :: shell.Words syncOnce)
             Expect.equal result.ExitCode (128 + Signal.kill) result.Error
-            let left = shell.Files "out"
-            Expect.contains [ files (step - 1); files step ] left $"after a kill at fsync {step}"
+            let remainingFiles = shell.Files "out"
+            Expect.contains [ files (step - 1); files step ] remainingFiles $"after a kill at fsync {step}"
             Expect.hasLength (File.ReadAllLines(shell.Path "log")) step "the command has not run yet"
             shell.Output(ExitCode.Unreachable, "sync ~/out --once --endpoints 127.0.0.1:1") |> ignore
             Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 6 "a restart removes the leftovers, even without a node"
-            shell.Do once
+            shell.Do syncOnce
             Expect.equal (shell.Files "out") (files step) "after the restart"
             Expect.equal (Array.last (File.ReadAllLines(shell.Path "log"))) $"{step + 1} {step}" "the command has run"
-            if left = files step then step else killUntilSwitched (step + 1)
+            if remainingFiles = files step then step else killUntilSwitched (step + 1)
 
         apply 0
-        shell.Do once
+        shell.Do syncOnce
         Expect.equal (killUntilSwitched 1) 9 "three files, the state and four directories are synced before the switch")
 
 let private failedDisk =
@@ -205,13 +208,13 @@ let private failedDisk =
         Machine.needsRoot "failing a system call"
         Machine.needsCommand "failing a system call" "strace"
         shell.Write [ for number in 1..101 -> $"in/{number}", "2" ]
-        let once = $"sync ~/out --once --endpoints {shell.Endpoint} --timeout 60s"
-        List.iter shell.Do [ "kv put a 1"; once; "apply ~/in --prune -y" ]
+        let syncOnce = $"sync ~/out --once --endpoints {shell.Endpoint} --timeout 60s"
+        List.iter shell.Do [ "kv put a 1"; syncOnce; "apply ~/in --prune -y" ]
         let strace = shell.Words "-f -o /dev/null -e trace=syncfs -e inject=syncfs:error=EIO"
-        let result = Machine.run Launched.patience "strace" (strace @ Build.regatta :: shell.Words once)
+        let result = Machine.run Launched.timeout "strace" (strace @ Build.regatta :: shell.Words syncOnce)
         Expect.stringContains result.Error "Input/output error" "the reason"
         Expect.equal (result.ExitCode, shell.Files "out", (snapshots shell).Length) (ExitCode.Failed, [ "a", "1" ], 1) "after the failure"
-        shell.Do once
+        shell.Do syncOnce
         Expect.equal (shell.Files "out") (shell.Files "in") "after the next run")
 
 let all =

@@ -19,16 +19,16 @@ type private Shell(regatta: (string * string) list -> string list -> Task<Run.Re
     member shell.Do(lines: string list) =
         task {
             for line in lines do
-                do! ok (shell.Run line) :> Task
+                do! outputOf (shell.Run line) :> Task
         }
 
-let private prints expected (running: Task<Run.Result>) =
+let private expectPrints expected (running: Task<Run.Result>) =
     task {
         let! result = running
         expectOutput expected result
     }
 
-let private ends code (reason: string) (running: Task<Run.Result>) =
+let private expectExit code (reason: string) (running: Task<Run.Result>) =
     task {
         let! result = running
         Expect.stringContains result.Errors reason "the reason"
@@ -40,85 +40,88 @@ let private withShell name (body: Shell -> Task<unit>) = testCaseTask name (fun 
 let private conditions =
     withShell "a conditional put writes only if its condition holds" (fun shell ->
         task {
-            do! shell.Run "kv put a 1 --if-absent" |> prints [ "revision 1" ]
-            do! shell.Run "kv put a 2 --if-revision 1" |> prints [ "revision 2" ]
-            do! shell.Run "kv put a 3 --if-absent" |> ends ExitCode.Failed "a already exists"
-            do! shell.Run "kv put a 3 --if-revision 1" |> ends ExitCode.Failed "last changed at revision 2, not 1"
-            do! shell.Run "kv put b 3 --if-revision 1" |> ends ExitCode.Failed "b does not exist"
-            do! shell.Run "kv put b 3 --if-absent --ttl 1h" |> ends ExitCode.Usage "cannot be combined with --ttl"
-            do! shell.Run "kv get --all" |> prints [ "a\t2" ]
+            do! shell.Run "kv put a 1 --if-absent" |> expectPrints [ "revision 1" ]
+            do! shell.Run "kv put a 2 --if-revision 1" |> expectPrints [ "revision 2" ]
+            do! shell.Run "kv put a 3 --if-absent" |> expectExit ExitCode.Failed "a already exists"
+            do! shell.Run "kv put a 3 --if-revision 1" |> expectExit ExitCode.Failed "last changed at revision 2, not 1"
+            do! shell.Run "kv put b 3 --if-revision 1" |> expectExit ExitCode.Failed "b does not exist"
+            do! shell.Run "kv put b 3 --if-absent --ttl 1h" |> expectExit ExitCode.Usage "cannot be combined with --ttl"
+            do! shell.Run "kv get --all" |> expectPrints [ "a\t2" ]
         })
 
 let private editing =
     withShell "edit saves a change, and keeps the text in a file if someone else wrote first" (fun shell ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 Needs.unix "editors that are shell commands"
-                do! shell.Edit("a", "echo one >") |> prints [ "revision 1" ]
-                do! shell.Edit("a", "echo >>") |> ends ExitCode.Ok "no changes"
-                do! shell.Edit("a", "false") |> ends ExitCode.Failed "exited with code 1"
+                do! shell.Edit("a", "echo one >") |> expectPrints [ "revision 1" ]
+                do! shell.Edit("a", "echo >>") |> expectExit ExitCode.Ok "no changes"
+                do! shell.Edit("a", "false") |> expectExit ExitCode.Failed "exited with code 1"
                 do! shell.Do [ "kv put leased 1 --ttl 1h"; @"kv put binary \xff --escaped" ]
-                do! shell.Edit("leased", "echo 2 >") |> ends ExitCode.Failed "has a lease"
-                do! shell.Edit("binary", "echo 2 >") |> ends ExitCode.Failed "is not text"
+                do! shell.Edit("leased", "echo 2 >") |> expectExit ExitCode.Failed "has a lease"
+                do! shell.Edit("binary", "echo 2 >") |> expectExit ExitCode.Failed "is not text"
 
                 // This editor reads its text from a pipe, so it runs until the test closes the pipe.
                 let pipe = Path.Combine(directory, "pipe")
                 use mkfifo = Diagnostics.Process.Start("mkfifo", [ pipe ])
                 do! mkfifo.WaitForExitAsync()
                 let editor = shell.Edit("a", $"cat {pipe} >")
-                let! typed = Task.Run(fun () -> File.OpenWrite pipe).WaitAsync patience
+                let! typed = Task.Run(fun () -> File.OpenWrite pipe).WaitAsync timeout
                 do! shell.Do [ "kv put a theirs" ]
                 typed.Write("mine"B, 0, 4)
                 typed.Dispose()
-                do! editor |> ends ExitCode.Failed "nothing was written"
+                do! editor |> expectExit ExitCode.Failed "nothing was written"
                 let! lost = editor
-                let kept = Regex.Match(lost.Errors, "kept in (.*)").Groups[1].Value
-                Expect.equal (File.ReadAllText kept) "mine" "the text"
-                Directory.Delete(nonNull (Path.GetDirectoryName kept), true)
-                do! shell.Run "kv get a" |> prints [ "theirs" ]
+                let savedPath = Regex.Match(lost.Errors, "kept in (.*)").Groups[1].Value
+                Expect.equal (File.ReadAllText savedPath) "mine" "the text"
+                Directory.Delete(nonNull (Path.GetDirectoryName savedPath), true)
+                do! shell.Run "kv get a" |> expectPrints [ "theirs" ]
             }))
 
 let private reverting =
     withShell "revert restores one key, and refuses points that its history does not cover" (fun shell ->
         task {
             do! shell.Do [ "kv put b 1"; "kv put a 1"; "kv put b 2"; "kv put a 2"; "kv rm a" ]
-            do! shell.Run "table revert default a" |> prints [ "revision 6"; "changed 1"; "as_of_revision 4" ]
-            do! shell.Run "table revert default a --to 3" |> prints [ "revision 7"; "changed 1"; "as_of_revision 2" ]
-            do! shell.Run "kv get --all" |> prints [ "a\t1"; "b\t2" ]
+            do! shell.Run "table revert default a" |> expectPrints [ "revision 6"; "changed 1"; "as_of_revision 4" ]
+            do! shell.Run "table revert default a --to 3" |> expectPrints [ "revision 7"; "changed 1"; "as_of_revision 2" ]
+            do! shell.Run "kv get --all" |> expectPrints [ "a\t1"; "b\t2" ]
             let! history = rows (shell.Run "kv history a -o simple")
 
             do!
                 shell.Run $"table revert default a --to {(List.last history)[1]}"
-                |> prints [ "revision 7"; "changed 0"; "as_of_revision 7" ]
+                |> expectPrints [ "revision 7"; "changed 0"; "as_of_revision 7" ]
 
-            do! shell.Run $"table revert default --dry-run --to {(List.last history)[1]}" |> ends ExitCode.Ok "content of revision 7"
+            do!
+                shell.Run $"table revert default --dry-run --to {(List.last history)[1]}"
+                |> expectExit ExitCode.Ok "content of revision 7"
+
             do! shell.Do [ "table revert default a --to 5" ]
-            do! shell.Run "kv ls" |> prints [ "b" ]
-            do! shell.Run "table revert default a --to 1" |> ends ExitCode.Failed "history starts at revision 2"
-            do! shell.Run "table revert default a --to 5h" |> ends ExitCode.Failed "history starts at revision 2"
-            do! shell.Run "table revert default a --to 99" |> ends ExitCode.Failed "in the future"
-            do! shell.Run "table revert default c" |> ends ExitCode.NotFound "no history"
+            do! shell.Run "kv ls" |> expectPrints [ "b" ]
+            do! shell.Run "table revert default a --to 1" |> expectExit ExitCode.Failed "history starts at revision 2"
+            do! shell.Run "table revert default a --to 5h" |> expectExit ExitCode.Failed "history starts at revision 2"
+            do! shell.Run "table revert default a --to 99" |> expectExit ExitCode.Failed "in the future"
+            do! shell.Run "table revert default c" |> expectExit ExitCode.NotFound "no history"
             do! shell.Do [ "kv put lock 1 --ttl 1h"; "kv rm lock" ]
-            do! shell.Run "table revert default lock" |> ends ExitCode.Failed "had a lease"
+            do! shell.Run "table revert default lock" |> expectExit ExitCode.Failed "had a lease"
         })
 
 let private listing =
     withShell "ls and completion show one level of folders, across pages" (fun shell ->
-        inDirectory (fun directory ->
+        withTempDirectory (fun directory ->
             task {
                 let many = [ for i in 1000..2100 -> $"a/big/{i}" ]
                 let file = Path.Combine(directory, "txn")
                 File.WriteAllLines(file, "success:" :: [ for key in "a" :: "a/big0" :: "a/c/d" :: "b" :: many -> $"put {key} 1" ])
                 do! shell.Do [ $"kv txn {file}"; "table create docks"; "kv put -t docks north 1"; @"kv put -t docks n\x1b 1 --escaped" ]
                 do! shell.Do [ "kv put -t docks -- --endpoints=evil 1" ]
-                do! shell.Run "kv ls" |> prints [ "a"; "a/"; "b" ]
-                do! shell.Run "kv ls a" |> prints [ "a/big/"; "a/big0"; "a/c/" ]
-                do! shell.Run "kv ls a/big/" |> prints many
-                do! shell.Run "kv ls c" |> ends ExitCode.NotFound "no keys that start with c/"
-                do! shell.Complete "regatta kv get a/b" |> prints [ "a/big/"; "a/big0" ]
-                do! shell.Complete "regatta kv put -t docks " |> prints [ "north" ]
-                do! shell.Complete "regatta kv get -t " |> prints [ "default"; "docks" ]
-                do! shell.Complete "regatta table rm do" |> prints [ "docks" ]
+                do! shell.Run "kv ls" |> expectPrints [ "a"; "a/"; "b" ]
+                do! shell.Run "kv ls a" |> expectPrints [ "a/big/"; "a/big0"; "a/c/" ]
+                do! shell.Run "kv ls a/big/" |> expectPrints many
+                do! shell.Run "kv ls c" |> expectExit ExitCode.NotFound "no keys that start with c/"
+                do! shell.Complete "regatta kv get a/b" |> expectPrints [ "a/big/"; "a/big0" ]
+                do! shell.Complete "regatta kv put -t docks " |> expectPrints [ "north" ]
+                do! shell.Complete "regatta kv get -t " |> expectPrints [ "default"; "docks" ]
+                do! shell.Complete "regatta table rm do" |> expectPrints [ "docks" ]
             }))
 
 let all = testList "editing keys" [ conditions; editing; reverting; listing ]

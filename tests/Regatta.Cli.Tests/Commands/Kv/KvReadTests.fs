@@ -19,17 +19,17 @@ let private get =
 
           testCaseTask "repeats a count that timed out, unless one key times out too, or the user has set the timeout" (fun () ->
               task {
-                  for failures, more, expected in [ 1, [], (true, 3); 2, [], (false, 2); 1, [ "--timeout"; "1m" ], (false, 1) ] do
+                  for failures, extraArgs, expected in [ 1, [], (true, 3); 2, [], (false, 2); 1, [ "--timeout"; "1m" ], (false, 1) ] do
                       use! site = withKeys ()
                       let late = Grpc.Core.RpcException(Grpc.Core.Status(Grpc.Core.StatusCode.DeadlineExceeded, "late"))
                       let ranges () = site.State.Calls |> Seq.filter ((=) "Range") |> Seq.length
                       site.State.Fault <- fun _ _ -> if ranges () <= failures then raise late else Threading.Tasks.Task.CompletedTask
 
                       let setup =
-                          { Run.plain with
+                          { Run.defaultSetup with
                               Environment = [ "REGATTA_ENDPOINTS", site.Endpoint; "REGATTA_TIMEOUT", "" ] }
 
-                      let! result = Run.withSetup setup ([ "kv"; "get"; "--all"; "--count-only" ] @ more)
+                      let! result = Run.withSetup setup ([ "kv"; "get"; "--all"; "--count-only" ] @ extraArgs)
                       Expect.equal (result.Code = ExitCode.Ok, ranges ()) expected $"success and calls after {failures} failures"
               })
 
@@ -55,7 +55,12 @@ let private get =
               task {
                   use! site = withKeys ()
                   site.State.Put(ByteString.CopyFromUtf8 "evil", ByteString.CopyFromUtf8 "\u001b[2J\tback\\slash\nline") |> ignore
-                  let setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]; Terminal = true }
+
+                  let setup =
+                      { Run.defaultSetup with
+                          Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ]
+                          Terminal = true }
+
                   let! result = Run.withSetup setup [ "kv"; "get"; "evil" ]
                   expectOutput "\\x1b[2J\tback\\slash\nline\n" result
               })

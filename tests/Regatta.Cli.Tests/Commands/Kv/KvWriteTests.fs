@@ -59,8 +59,8 @@ let private writes =
           testCaseTask "delete one key, a range or a prefix, and count the keys of a range" (fun () ->
               task {
                   use! site = withKeys ()
-                  let! one = Run.at site [ "kv"; "del"; "a" ]
-                  expectOutput "revision 5\n" one
+                  let! singleDelete = Run.at site [ "kv"; "del"; "a" ]
+                  expectOutput "revision 5\n" singleDelete
                   let! counted = Run.at site [ "kv"; "del"; "--prefix"; "lib"; "--yes" ]
                   expectOutput (lines [ "revision 6"; "deleted 1" ]) counted
                   let! previous = Run.at site [ "kv"; "del"; "a"; "z"; "--yes"; "--prev-kv"; "-o"; "json" ]

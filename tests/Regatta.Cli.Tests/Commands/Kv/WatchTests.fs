@@ -22,30 +22,30 @@ open Launched
 let private event revision key = WatchEvent(Kv = KeyValue(Key = bytes key, ModRevision = revision))
 let private changes = [ [ event 1L "a" ]; [ event 2L "b"; event 2L "c"; event 2L "d" ]; []; [ event 4L "e" ] ]
 
-let private everything =
+let private watchAllKeys =
     CreateWatch(Table = table, Key = ByteString.CopyFrom 0uy, RangeEnd = ByteString.CopyFrom 0uy, StartRevision = 1UL)
 
 /// Returns the keys of this many events, or until the watch ends.
-let private keys (client: RegattaClient) (request: CreateWatch) count =
+let private watchKeys (client: RegattaClient) (request: CreateWatch) count =
     task {
-        let found = List<string>()
-        let messages = client.Kv.WatchAsync(request, none).GetAsyncEnumerator()
+        let receivedKeys = List<string>()
+        let messages = client.Kv.WatchAsync(request, noCancellation).GetAsyncEnumerator()
         let mutable error = None
 
-        while found.Count < count && error.IsNone do
+        while receivedKeys.Count < count && error.IsNone do
             try
-                let! more = messages.MoveNextAsync()
-                Expect.isTrue more "a watch has no end"
-                found.AddRange(messages.Current.Events |> Seq.map _.Kv.Key.ToStringUtf8())
+                let! hasNext = messages.MoveNextAsync()
+                Expect.isTrue hasNext "a watch has no end"
+                receivedKeys.AddRange(messages.Current.Events |> Seq.map _.Kv.Key.ToStringUtf8())
             with :? RegattaException as e ->
                 error <- Some e
 
         do! messages.DisposeAsync()
-        return List.ofSeq found, error
+        return List.ofSeq receivedKeys, error
     }
 
 /// Breaks once, before an event.
-let private breaksBefore (key: string) (site: Site) =
+let private failOnceBefore (key: string) (site: Site) =
     let mutable isBroken = false
 
     site.State.Fault <-
@@ -67,10 +67,10 @@ let private client =
                       use! second = start ()
                       first.State.Changes <- changes
                       second.State.Changes <- changes
-                      breaksBefore broken first
-                      use client = connect patient [ first.Endpoint; second.Endpoint ]
-                      let! found, error = keys client everything 5
-                      Expect.equal (found, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
+                      failOnceBefore broken first
+                      use client = connect longTimeout [ first.Endpoint; second.Endpoint ]
+                      let! receivedKeys, error = watchKeys client watchAllKeys 5
+                      Expect.equal (receivedKeys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
                       Expect.contains first.State.Calls "Watch 1 0 0" "as it was asked for"
                       Expect.contains second.State.Calls $"Watch {position}" "where it broke"
               })
@@ -80,10 +80,10 @@ let private client =
                   use! site = start ()
                   site.State.Changes <- changes
                   use closing = new RawNode(ClosesBeforeRequest)
-                  use client = connect patient [ closing.Endpoint; site.Endpoint ]
-                  let! found, error = keys client everything 5
-                  Expect.equal (found, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
-                  do! closing.Served.WaitAsync patient
+                  use client = connect longTimeout [ closing.Endpoint; site.Endpoint ]
+                  let! receivedKeys, error = watchKeys client watchAllKeys 5
+                  Expect.equal (receivedKeys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
+                  do! closing.Served.WaitAsync longTimeout
               })
 
           testCaseTask "continues at the next node if one has reached its limit of watches" (fun () ->
@@ -91,11 +91,11 @@ let private client =
                   use! full = start ()
                   use! site = start ()
                   full.State.Changes <- List.truncate 1 changes
-                  full.State.Ends <- WatchEnd(Code = int StatusCode.ResourceExhausted, Reason = "use another node")
+                  full.State.EndOfWatch <- WatchEnd(Code = int StatusCode.ResourceExhausted, Reason = "use another node")
                   site.State.Changes <- changes
-                  use client = connect patient [ full.Endpoint; site.Endpoint ]
-                  let! found, error = keys client everything 5
-                  Expect.equal (found, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
+                  use client = connect longTimeout [ full.Endpoint; site.Endpoint ]
+                  let! receivedKeys, error = watchKeys client watchAllKeys 5
+                  Expect.equal (receivedKeys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
               })
 
           testCaseTask "continues after revisions without events, which may have been compacted by then" (fun () ->
@@ -103,10 +103,10 @@ let private client =
                   use! first = start ()
                   use! second = start ()
                   first.State.Changes <- List.truncate 3 changes
-                  first.State.Ends <- WatchEnd(Code = int StatusCode.Unavailable, Reason = "the node is stopping")
+                  first.State.EndOfWatch <- WatchEnd(Code = int StatusCode.Unavailable, Reason = "the node is stopping")
                   second.State.Changes <- changes
-                  use client = connect patient [ first.Endpoint; second.Endpoint ]
-                  let! _ = keys client everything 5
+                  use client = connect longTimeout [ first.Endpoint; second.Endpoint ]
+                  let! _ = watchKeys client watchAllKeys 5
                   Expect.contains second.State.Calls "Watch 4 0 7" "not after the last event"
               })
 
@@ -117,7 +117,9 @@ let private client =
                   use client = new RegattaClient(ClientOptions(Endpoints = (ClientOptions.Of site.Endpoint).Endpoints, Session = session))
 
                   let messages =
-                      client.Kv.WatchAsync(CreateWatch(everything, StartRevision = 100UL, Progress = true), none).GetAsyncEnumerator()
+                      client.Kv
+                          .WatchAsync(CreateWatch(watchAllKeys, StartRevision = 100UL, Progress = true), noCancellation)
+                          .GetAsyncEnumerator()
 
                   let! _ = messages.MoveNextAsync()
                   Expect.equal (messages.Current.Header.Revision, session.Token) (99UL, "") "the table does not have that revision"
@@ -128,54 +130,54 @@ let private client =
               task {
                   use! site = start ()
                   site.State.Changes <- changes
-                  breaksBefore "c" site
-                  use client = connect patient [ site.Endpoint ]
-                  let! found, error = keys client everything 5
-                  Expect.equal (found, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
+                  failOnceBefore "c" site
+                  use client = connect longTimeout [ site.Endpoint ]
+                  let! receivedKeys, error = watchKeys client watchAllKeys 5
+                  Expect.equal (receivedKeys, error) ([ "a"; "b"; "c"; "d"; "e" ], None) "every event once"
               })
 
           testCaseTask "without a start revision keeps its start when it is created again" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- List.truncate 3 changes
-                  use client = connect patient [ site.Endpoint ]
-                  let request = everything.Clone()
+                  use client = connect longTimeout [ site.Endpoint ]
+                  let request = watchAllKeys.Clone()
                   request.StartRevision <- 0UL
-                  site.State.Ends <- WatchEnd(Code = int StatusCode.Unavailable, Reason = "the state was replaced")
-                  let watching = keys client request 1
+                  site.State.EndOfWatch <- WatchEnd(Code = int StatusCode.Unavailable, Reason = "the state was replaced")
+                  let watching = watchKeys client request 1
 
                   // It has begun at revision 4 when it is asked for again.
                   while site.State.Calls |> Seq.contains "Watch 4 0 7" |> not do
                       do! Task.Delay(TimeSpan.FromMilliseconds 5.0, TimeProvider.System)
 
                   site.State.Changes <- changes
-                  let! found, _ = watching
-                  Expect.equal found [ "e" ] "nothing of before"
+                  let! receivedKeys, _ = watching
+                  Expect.equal receivedKeys [ "e" ] "nothing of before"
               })
 
           testCaseTask "ends with the node's reason when it is refused" (fun () ->
               task {
                   use! site = start ()
                   site.State.Changes <- changes
-                  site.State.Ends <- WatchEnd(Code = int StatusCode.OutOfRange, Reason = "were compacted", OldestRevision = 9UL)
-                  use client = connect patient [ site.Endpoint ]
-                  let! found, error = keys client everything 6
-                  Expect.hasLength found 5 "what came before"
+                  site.State.EndOfWatch <- WatchEnd(Code = int StatusCode.OutOfRange, Reason = "were compacted", OldestRevision = 9UL)
+                  use client = connect longTimeout [ site.Endpoint ]
+                  let! receivedKeys, error = watchKeys client watchAllKeys 6
+                  Expect.hasLength receivedKeys 5 "what came before"
                   let error = Option.get error
                   Expect.equal (error.Status, error.Message) (StatusCode.OutOfRange, "were compacted") "the reason"
               })
 
           testCaseTask "fails when no node has ever answered" (fun () ->
               task {
-                  use nobody = new Nobody()
-                  use other = new Nobody()
-                  use client = connect patient [ nobody.Endpoint; other.Endpoint ]
-                  let! _, error = keys client everything 1
+                  use refusingEndpoint = new RefusingEndpoint()
+                  use other = new RefusingEndpoint()
+                  use client = connect longTimeout [ refusingEndpoint.Endpoint; other.Endpoint ]
+                  let! _, error = watchKeys client watchAllKeys 1
                   Expect.equal (error |> Option.map _.Kind) (Some FailureKind.Unreachable) "why"
               }) ]
 
 /// Standard output that tells when it has so many lines.
-type private Lines(count: int) =
+type private LineCountingOutput(count: int) =
     inherit MemoryStream()
     let reached = TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
     member _.Reached = reached.Task
@@ -185,14 +187,14 @@ type private Lines(count: int) =
         if (this.ToArray() |> Seq.filter ((=) 10uy) |> Seq.length) >= count then reached.TrySetResult() |> ignore
         ValueTask.CompletedTask
 
-let private watched (site: Site) count (arguments: string list) =
+let private runWatch (site: Site) count (arguments: string list) =
     task {
-        use output = new Lines(count)
+        use output = new LineCountingOutput(count)
         use errors = new StringWriter()
         use interrupt = new CancellationTokenSource()
-        let setup = { Run.plain with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] }
+        let setup = { Run.defaultSetup with Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] }
         let running = CommandLine.RunAsync(Array.ofList arguments, Run.context setup output errors, interrupt.Token)
-        let! _ = Task.WhenAny(running :> Task, output.Reached).WaitAsync patience
+        let! _ = Task.WhenAny(running :> Task, output.Reached).WaitAsync timeout
         do! interrupt.CancelAsync()
         let! code = running
         Expect.equal (code, errors.ToString()) (ExitCode.Ok, "") "Ctrl-C is how a watch ends"
@@ -203,12 +205,12 @@ let private notKept =
     testCaseTask "kv watch --prev-kv marks previous values that were compacted" (fun () ->
         task {
             use! site = start ()
-            let gone = KeyValue(Key = bytes "a", ModRevision = 7L)
-            let now = KeyValue(Key = bytes "a", Value = bytes "new", ModRevision = 1L, CreateRevision = 1L, Version = 2L)
-            site.State.Changes <- [ [ WatchEvent(Kv = now, PrevKv = gone) ] ]
-            let! line = watched site 1 [ "kv"; "watch"; "a"; "--from-revision"; "1"; "--prev-kv" ]
+            let deletedPair = KeyValue(Key = bytes "a", ModRevision = 7L)
+            let currentPair = KeyValue(Key = bytes "a", Value = bytes "new", ModRevision = 1L, CreateRevision = 1L, Version = 2L)
+            site.State.Changes <- [ [ WatchEvent(Kv = currentPair, PrevKv = deletedPair) ] ]
+            let! line = runWatch site 1 [ "kv"; "watch"; "a"; "--from-revision"; "1"; "--prev-kv" ]
             Expect.equal line (CommandOutput.lines [ "1\tPUT\ta\tnew\t(not kept)" ]) "a line"
-            let! json = watched site 1 [ "kv"; "watch"; "a"; "--from-revision"; "1"; "--prev-kv"; "-o"; "jsonl" ]
+            let! json = runWatch site 1 [ "kv"; "watch"; "a"; "--from-revision"; "1"; "--prev-kv"; "-o"; "jsonl" ]
             Expect.stringContains json "\"prev_kv\":{\"key\":\"a\",\"create_revision\":0,\"mod_revision\":7,\"version\":0}}" "no value"
         })
 
@@ -216,7 +218,7 @@ let private command =
     testList
         "kv watch"
         [ testCaseTask "prints every change as a line, from a revision on, until Ctrl-C" (fun () ->
-              inDirectory (fun directory ->
+              withTempDirectory (fun directory ->
                   task {
                       let! node = dev directory
 
@@ -224,9 +226,9 @@ let private command =
                           let! _ = Run.at node.Site ([ "kv" ] @ arguments)
                           ()
 
-                      let! simple = watched node.Site 3 [ "kv"; "watch"; "--prefix"; "a/"; "--from-revision"; "1" ]
+                      let! simple = runWatch node.Site 3 [ "kv"; "watch"; "--prefix"; "a/"; "--from-revision"; "1" ]
                       Expect.equal simple (CommandOutput.lines [ "1\tPUT\ta/1\tone"; "3\tPUT\ta/1\tt\\two"; "4\tDELETE\ta/1" ]) "lines"
-                      let! jsonl = watched node.Site 4 [ "kv"; "watch"; "--all"; "--from-revision"; "1"; "-o"; "jsonl" ]
+                      let! jsonl = runWatch node.Site 4 [ "kv"; "watch"; "--all"; "--from-revision"; "1"; "-o"; "jsonl" ]
 
                       Expect.equal
                           (jsonl.Split('\n') |> Array.truncate 1 |> List.ofArray)
@@ -234,14 +236,14 @@ let private command =
                           "an object each"
 
                       Expect.stringContains jsonl "{\"revision\":4,\"type\":\"delete\",\"kv\":{\"key\":\"a/1\"}}" "a delete"
-                      let! previous = watched node.Site 3 [ "kv"; "watch"; "a/1"; "--from-revision"; "1"; "--prev-kv" ]
+                      let! previous = runWatch node.Site 3 [ "kv"; "watch"; "a/1"; "--from-revision"; "1"; "--prev-kv" ]
 
                       Expect.equal
                           previous
                           (CommandOutput.lines [ "1\tPUT\ta/1\tone"; "3\tPUT\ta/1\tt\\two\tone"; "4\tDELETE\ta/1\t\tt\\two" ])
                           "with what was replaced"
 
-                      let! previous = watched node.Site 2 [ "kv"; "watch"; "a/1"; "--from-revision"; "3"; "--prev-kv"; "-o"; "jsonl" ]
+                      let! previous = runWatch node.Site 2 [ "kv"; "watch"; "a/1"; "--from-revision"; "3"; "--prev-kv"; "-o"; "jsonl" ]
 
                       Expect.stringContains
                           previous

@@ -9,12 +9,12 @@ open Regatta.Protocol.V1Ext
 open Regatta.Testing.Nodes
 
 let private read (yaml: string) =
-    use scratch = new Scratch()
-    File.WriteAllText(scratch.Sub "limits.json", "{}")
-    File.WriteAllText(scratch.Sub "plan.yaml", yaml)
+    use scratch = new TempDirectory()
+    File.WriteAllText(scratch.PathOf "limits.json", "{}")
+    File.WriteAllText(scratch.PathOf "plan.yaml", yaml)
 
     try
-        Ok(PlanFile.Read(scratch.Sub "plan.yaml"))
+        Ok(ReleasePlanParser.Read(scratch.PathOf "plan.yaml"))
     with :? CommandException as e when e.ExitCode = ExitCode.Usage ->
         Error($"{e.Message} | {e.Hint}".Replace(scratch.Path + "/", ""))
 

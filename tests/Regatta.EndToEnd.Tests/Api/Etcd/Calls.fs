@@ -39,7 +39,7 @@ let private rangeEnd (random: Random) =
     | 6 -> text "a0"
     | _ -> key random
 
-let private happens (random: Random) percent = random.Next 100 < percent
+let private chance (random: Random) percent = random.Next 100 < percent
 
 /// Few, and some of them do not exist.
 let private lease (random: Random) = int64 (random.Next(1, 8))
@@ -57,32 +57,32 @@ let private revision (random: Random) (newest: int64) =
 let private range (random: Random) newest =
     let request =
         RangeRequest(
-            Key = (if happens random 5 then zero else key random),
+            Key = (if chance random 5 then zero else key random),
             RangeEnd = rangeEnd random,
-            KeysOnly = happens random 15,
-            CountOnly = happens random 15,
-            Serializable = happens random 20,
+            KeysOnly = chance random 15,
+            CountOnly = chance random 15,
+            Serializable = chance random 20,
             Revision = revision random newest
         )
 
-    if happens random 2 then request.Key <- ByteString.Empty
+    if chance random 2 then request.Key <- ByteString.Empty
 
-    if happens random 30 then
+    if chance random 30 then
         request.SortTarget <- enum (random.Next 5)
         request.SortOrder <- enum (random.Next 3)
 
     // Records that are equal in what they are sorted by have no order in etcd.
-    if request.SortTarget = RangeRequest.Types.SortTarget.Key && happens random 40 then
+    if request.SortTarget = RangeRequest.Types.SortTarget.Key && chance random 40 then
         request.Limit <- int64 (random.Next 5)
 
-    if happens random 10 then request.MinModRevision <- newest - int64 (random.Next 20)
-    if happens random 10 then request.MaxModRevision <- newest - int64 (random.Next 20)
-    if happens random 10 then request.MinCreateRevision <- newest - int64 (random.Next 20)
-    if happens random 10 then request.MaxCreateRevision <- newest - int64 (random.Next 20)
+    if chance random 10 then request.MinModRevision <- newest - int64 (random.Next 20)
+    if chance random 10 then request.MaxModRevision <- newest - int64 (random.Next 20)
+    if chance random 10 then request.MinCreateRevision <- newest - int64 (random.Next 20)
+    if chance random 10 then request.MaxCreateRevision <- newest - int64 (random.Next 20)
     request
 
 let private put (random: Random) =
-    let request = PutRequest(Key = key random, Value = text $"v{random.Next 6}", PrevKv = happens random 30)
+    let request = PutRequest(Key = key random, Value = text $"v{random.Next 6}", PrevKv = chance random 30)
 
     match random.Next 40 with
     | 0 -> request.IgnoreValue <- true
@@ -91,7 +91,7 @@ let private put (random: Random) =
         request.IgnoreValue <- true
         request.Value <- ByteString.Empty
     | 3 -> request.IgnoreLease <- true
-    | draw when draw < 14 && draw > 5 -> request.Lease <- lease random
+    | roll when roll < 14 && roll > 5 -> request.Lease <- lease random
     | 5 -> request.Key <- ByteString.Empty
     | _ -> ()
 
@@ -99,32 +99,32 @@ let private put (random: Random) =
 
 let private delete (random: Random) =
     DeleteRangeRequest(
-        Key = (if happens random 2 then ByteString.Empty else key random),
+        Key = (if chance random 2 then ByteString.Empty else key random),
         RangeEnd = rangeEnd random,
-        PrevKv = happens random 40
+        PrevKv = chance random 40
     )
 
 let private compare (random: Random) newest =
     let compare =
         Compare(
             Key = key random,
-            RangeEnd = (if happens random 70 then ByteString.Empty else rangeEnd random),
+            RangeEnd = (if chance random 70 then ByteString.Empty else rangeEnd random),
             Result = enum (random.Next 4)
         )
 
     match random.Next 6 with
     | 4 ->
         compare.Target <- Compare.Types.CompareTarget.Lease
-        compare.Lease <- if happens random 50 then 0L else lease random
+        compare.Lease <- if chance random 50 then 0L else lease random
     | 0 ->
         compare.Target <- Compare.Types.CompareTarget.Version
         compare.Version <- int64 (random.Next 4)
     | 1 ->
         compare.Target <- Compare.Types.CompareTarget.Create
-        compare.CreateRevision <- if happens random 60 then 0L else newest - int64 (random.Next 20)
+        compare.CreateRevision <- if chance random 60 then 0L else newest - int64 (random.Next 20)
     | 2 ->
         compare.Target <- Compare.Types.CompareTarget.Mod
-        compare.ModRevision <- if happens random 50 then 0L else newest - int64 (random.Next 20)
+        compare.ModRevision <- if chance random 50 then 0L else newest - int64 (random.Next 20)
     | 3 ->
         compare.Target <- Compare.Types.CompareTarget.Value
         compare.Value <- text $"v{random.Next 6}"
@@ -140,12 +140,12 @@ let rec private txn (random: Random) depth newest =
 
     let operation () =
         match random.Next 20 with
-        | 0 when happens random 10 -> RequestOp()
+        | 0 when chance random 10 -> RequestOp()
         | 1
         | 2
         | 3 when depth > 0 -> RequestOp(RequestTxn = txn random (depth - 1) newest)
-        | draw when draw < 8 -> RequestOp(RequestRange = range random newest)
-        | draw when draw < 11 -> RequestOp(RequestDeleteRange = delete random)
+        | roll when roll < 8 -> RequestOp(RequestRange = range random newest)
+        | roll when roll < 11 -> RequestOp(RequestDeleteRange = delete random)
         | _ -> RequestOp(RequestPut = put random)
 
     for branch in [ request.Success; request.Failure ] do
@@ -159,7 +159,7 @@ let rec private operations (txn: TxnRequest) =
     |> Seq.collect (fun operation -> if isNull operation.RequestTxn then Seq.singleton operation else operations operation.RequestTxn)
 
 /// etcd ends with a panic when a transaction keeps the value or lease of a key that it has deleted itself. It only notices that before if the delete has an end.
-let private sparingEtcd (txn: TxnRequest) =
+let private avoidEtcdPanic (txn: TxnRequest) =
     let all = List.ofSeq (operations txn)
 
     if
@@ -173,41 +173,41 @@ let private sparingEtcd (txn: TxnRequest) =
 
     txn
 
-let draw (random: Random) newest =
+let randomCall (random: Random) newest =
     match random.Next 100 with
-    | 0 when happens random 20 -> Compact(CompactionRequest(Revision = newest - int64 (random.Next 60) + 5L))
-    | 1 -> Grant(LeaseGrantRequest(ID = lease random, TTL = (if happens random 3 then 9_000_000_001L else int64 (random.Next(3000, 4000)))))
+    | 0 when chance random 20 -> Compact(CompactionRequest(Revision = newest - int64 (random.Next 60) + 5L))
+    | 1 -> Grant(LeaseGrantRequest(ID = lease random, TTL = (if chance random 3 then 9_000_000_001L else int64 (random.Next(3000, 4000)))))
     | 2 -> Revoke(LeaseRevokeRequest(ID = lease random))
-    | 3 -> TimeToLive(LeaseTimeToLiveRequest(ID = lease random, Keys = happens random 80))
-    | 4 when happens random 30 -> Leases(LeaseLeasesRequest())
+    | 3 -> TimeToLive(LeaseTimeToLiveRequest(ID = lease random, Keys = chance random 80))
+    | 4 when chance random 30 -> Leases(LeaseLeasesRequest())
     | part when part < 35 -> Range(range random newest)
     | part when part < 65 -> Put(put random)
     | part when part < 75 -> Delete(delete random)
-    | _ -> Txn(sparingEtcd (txn random 2 newest))
+    | _ -> Txn(avoidEtcdPanic (txn random 2 newest))
 
 /// A watch of key `a` and maybe others, from some revision on.
-let drawWatch (random: Random) (newest: int64) =
+let randomWatch (random: Random) (newest: int64) =
     let request =
         WatchCreateRequest(
             Key = text "a",
             RangeEnd = pick random [ ByteString.Empty; zero; text "a0"; text "c" ],
             StartRevision = max 1L (newest - int64 (random.Next 400)),
-            PrevKv = happens random 50,
+            PrevKv = chance random 50,
             WatchId = int64 (random.Next 3),
-            Fragment = happens random 20
+            Fragment = chance random 20
         )
 
-    if happens random 10 then request.Filters.Add WatchCreateRequest.Types.FilterType.Nodelete
+    if chance random 10 then request.Filters.Add WatchCreateRequest.Types.FilterType.Nodelete
     request
 
 /// One of the watches of a stream, which may get no event. It begins now, or at an earlier revision.
-let drawProgressWatch (random: Random) (id: int) (newest: int64) =
-    let request = drawWatch random newest
+let randomProgressWatch (random: Random) (id: int) (newest: int64) =
+    let request = randomWatch random newest
     request.WatchId <- int64 id
 
     if request.RangeEnd.IsEmpty then request.Key <- key random
-    if happens random 50 then request.StartRevision <- 0L
-    if happens random 10 then request.Filters.Add WatchCreateRequest.Types.FilterType.Noput
+    if chance random 50 then request.StartRevision <- 0L
+    if chance random 10 then request.Filters.Add WatchCreateRequest.Types.FilterType.Noput
     request
 
 /// What etcd leaves open: who answers, and the order of records that are equal in what they are sorted by.
@@ -246,7 +246,7 @@ let rec private normalize (message: IMessage) =
         reply.Leases.AddRange sorted
     | _ -> ()
 
-let private answer (call: AsyncUnaryCall<'reply> when 'reply :> IMessage) (revision: 'reply -> int64) =
+let private formatResponse (call: AsyncUnaryCall<'reply> when 'reply :> IMessage) (revision: 'reply -> int64) =
     task {
         try
             let! reply = call.ResponseAsync
@@ -258,42 +258,43 @@ let private answer (call: AsyncUnaryCall<'reply> when 'reply :> IMessage) (revis
     }
 
 /// The answer or error as text, and the revision in its header.
-let make (client: EtcdClient) call =
+let execute (client: EtcdClient) call =
     match call with
-    | Range request -> answer (client.Kv.RangeAsync(request, options ())) _.Header.Revision
-    | Put request -> answer (client.Kv.PutAsync(request, options ())) _.Header.Revision
-    | Delete request -> answer (client.Kv.DeleteRangeAsync(request, options ())) _.Header.Revision
-    | Txn request -> answer (client.Kv.TxnAsync(request, options ())) _.Header.Revision
-    | Compact request -> answer (client.Kv.CompactAsync(request, options ())) _.Header.Revision
-    | Grant request -> answer (client.Lease.LeaseGrantAsync(request, options ())) _.Header.Revision
-    | Revoke request -> answer (client.Lease.LeaseRevokeAsync(request, options ())) _.Header.Revision
-    | TimeToLive request -> answer (client.Lease.LeaseTimeToLiveAsync(request, options ())) _.Header.Revision
-    | Leases request -> answer (client.Lease.LeaseLeasesAsync(request, options ())) _.Header.Revision
+    | Range request -> formatResponse (client.Kv.RangeAsync(request, options ())) _.Header.Revision
+    | Put request -> formatResponse (client.Kv.PutAsync(request, options ())) _.Header.Revision
+    | Delete request -> formatResponse (client.Kv.DeleteRangeAsync(request, options ())) _.Header.Revision
+    | Txn request -> formatResponse (client.Kv.TxnAsync(request, options ())) _.Header.Revision
+    | Compact request -> formatResponse (client.Kv.CompactAsync(request, options ())) _.Header.Revision
+    | Grant request -> formatResponse (client.Lease.LeaseGrantAsync(request, options ())) _.Header.Revision
+    | Revoke request -> formatResponse (client.Lease.LeaseRevokeAsync(request, options ())) _.Header.Revision
+    | TimeToLive request -> formatResponse (client.Lease.LeaseTimeToLiveAsync(request, options ())) _.Header.Revision
+    | Leases request -> formatResponse (client.Lease.LeaseLeasesAsync(request, options ())) _.Header.Revision
 
 /// All events of some keys from a revision up to another one, as text; in the end why the watch was cancelled, if it was.
 let watch (client: EtcdClient) (request: WatchCreateRequest) (until: int64) =
     task {
-        use ending = new Threading.CancellationTokenSource(TimeSpan.FromSeconds 60.)
-        use stream = client.Watch.Watch(cancellationToken = ending.Token)
+        use cancellation = new Threading.CancellationTokenSource(TimeSpan.FromSeconds 60.)
+        use stream = client.Watch.Watch(cancellationToken = cancellation.Token)
         do! stream.RequestStream.WriteAsync(WatchRequest(CreateRequest = request))
         let events = Collections.Generic.List<string>()
         let mutable isDone = false
 
         while not isDone do
-            let! _ = stream.ResponseStream.MoveNext ending.Token
-            let answer = stream.ResponseStream.Current
+            let! _ = stream.ResponseStream.MoveNext cancellation.Token
+            let formatResponse = stream.ResponseStream.Current
 
-            for event in answer.Events do
+            for event in formatResponse.Events do
                 events.Add(string event)
 
-            if answer.Created then
-                events.Add $"created {answer.WatchId}"
+            if formatResponse.Created then
+                events.Add $"created {formatResponse.WatchId}"
                 // When everything was sent, this has its own answer.
                 do! stream.RequestStream.WriteAsync(WatchRequest(ProgressRequest = WatchProgressRequest()))
 
-            if answer.Canceled then events.Add $"canceled, compacted {answer.CompactRevision}: {answer.CancelReason}"
+            if formatResponse.Canceled then
+                events.Add $"canceled, compacted {formatResponse.CompactRevision}: {formatResponse.CancelReason}"
 
-            isDone <- answer.Canceled || answer.Events |> Seq.exists (fun event -> event.Kv.ModRevision >= until)
+            isDone <- formatResponse.Canceled || formatResponse.Events |> Seq.exists (fun event -> event.Kv.ModRevision >= until)
 
         return List.ofSeq events
     }

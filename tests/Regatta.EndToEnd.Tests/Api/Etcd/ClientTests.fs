@@ -50,22 +50,22 @@ let private etcdctl =
     testCase "etcdctl prints for a table what it prints for an etcd, at both sites" (fun () ->
         Machine.needsCommand "etcdctl" "etcdctl"
 
-        for place in [ LeaderSite; FollowerSite ] do
-            (sideBySideAt place (fun theirs ours ->
+        for siteRole in [ LeaderSite; FollowerSite ] do
+            (sideBySideAt siteRole (fun etcdAddress regattaAddress ->
                 task {
                     for command in List.filter (fun (_, arguments) -> arguments <> "user list") commands do
-                        Expect.equal (run ours command) (run theirs command) $"{place}: etcdctl {snd command}"
+                        Expect.equal (run regattaAddress command) (run etcdAddress command) $"{siteRole}: etcdctl {snd command}"
 
                     // What only a node says of itself.
-                    for input, arguments, wanted in
+                    for input, arguments, expected in
                         [ "", "endpoint health", "is healthy"
                           "", "endpoint status", "3.5"
-                          "", "member list", $"http://{ours}"
-                          "", "endpoint hashkv", ours
+                          "", "member list", $"http://{regattaAddress}"
+                          "", "endpoint hashkv", regattaAddress
                           "", "defrag", "Finished defragmenting"
                           "", "lease grant 100", "granted with TTL(100s)"
                           "", "lock one echo locked", "locked" ] do
-                        Expect.stringContains (run ours (input, arguments)) wanted $"{place}: etcdctl {arguments}"
+                        Expect.stringContains (run regattaAddress (input, arguments)) expected $"{siteRole}: etcdctl {arguments}"
                 }))
                 .GetAwaiter()
                 .GetResult())
@@ -76,26 +76,26 @@ let private snapshots =
 
         (withSites 3 (fun sites ->
             task {
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 let leader = sites.Leader.Head
                 let etcdctl (ports: Ports) arguments = run $"127.0.0.1:{ports.Etcd}" ("", arguments)
 
-                let regatta arguments = Machine.must Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{leader.Clients}" ])
+                let regatta arguments = Machine.runOrFail Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{leader.Clients}" ])
 
                 for number, ports in List.indexed [ leader; sites.Follower ] do
                     etcdctl ports $"put key {number}" |> ignore
-                    let directory = scratch.Sub $"unpacked-{number}"
-                    Machine.must "mkdir" [ directory ] |> ignore
-                    let file = scratch.Sub $"snapshot-{number}.db"
+                    let directory = scratch.PathOf $"unpacked-{number}"
+                    Machine.runOrFail "mkdir" [ directory ] |> ignore
+                    let file = scratch.PathOf $"snapshot-{number}.db"
                     Expect.stringContains (etcdctl ports $"snapshot save {file}") "Snapshot saved" "etcdctl checks its length"
-                    Machine.must "tar" [ "-xf"; file; "-C"; directory ] |> ignore
+                    Machine.runOrFail "tar" [ "-xf"; file; "-C"; directory ] |> ignore
                     etcdctl ports "put key other" |> ignore
                     regatta [ "backup"; "restore"; directory; "--tables"; Launch.table; "--replace"; "--yes" ] |> ignore
                     Expect.equal (regatta [ "kv"; "get"; "key" ]) $"{number}\n" "what was saved"
                     // Revisions before the restore's history break are compacted; later ones can be read.
-                    let found = Regex.Match(regatta [ "kv"; "put"; "mark"; "v" ], @"\d{13,14}").Value
+                    let regexMatch = Regex.Match(regatta [ "kv"; "put"; "mark"; "v" ], @"\d{13,14}").Value
                     etcdctl leader "put key later" |> ignore
-                    Expect.equal (regatta [ "kv"; "get"; "key"; "--revision"; found ]) $"{number}\n" "an earlier revision"
+                    Expect.equal (regatta [ "kv"; "get"; "key"; "--revision"; regexMatch ]) $"{number}\n" "an earlier revision"
 
                 for target in 1..3 do
                     let all = String.concat "," [ for ports in sites.Leader -> $"127.0.0.1:{ports.Etcd}" ]
@@ -134,15 +134,15 @@ let private together =
                     ()
 
                 for stream, (request, keys) in List.zip streams requests do
-                    let mutable found = []
+                    let mutable actual = []
 
-                    while found.Length < keys.Length do
+                    while actual.Length < keys.Length do
                         let! _ = stream.ResponseStream.MoveNext Threading.CancellationToken.None
                         let message = stream.ResponseStream.Current
                         Expect.equal message.WatchId request.WatchId "its id"
-                        found <- found @ [ for event in message.Events -> event.Kv.Key.ToStringUtf8() ]
+                        actual <- actual @ [ for event in message.Events -> event.Kv.Key.ToStringUtf8() ]
 
-                    Expect.equal found keys $"events of watch {request.WatchId}"
+                    Expect.equal actual keys $"events of watch {request.WatchId}"
                     stream.Dispose()
             }))
             .GetAwaiter()
@@ -151,9 +151,9 @@ let private together =
 let private etcd3 =
     testCase "etcd3 for Node.js works, locks and elections included, at both sites" (fun () ->
         Machine.needsCommand "the client etcd3" "npm"
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
 
-        Machine.must "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; scratch.Path; "etcd3@1.1.2" ]
+        Machine.runOrFail "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; scratch.Path; "etcd3@1.1.2" ]
         |> ignore
 
         let script = Path.Combine(scratch.Path, "ordinary-use.js")
@@ -184,8 +184,8 @@ let private dotnetEtcd =
             Expect.equal value "a" "read again"
             let! lease = client.LeaseGrantAsync(Etcdserverpb.LeaseGrantRequest(TTL = 30L))
             let! locked = client.LockAsync(V3Lockpb.LockRequest(Name = Google.Protobuf.ByteString.CopyFromUtf8 "one", Lease = lease.ID))
-            let! held = client.GetRangeAsync "one/"
-            Expect.equal held.Kvs[0].Key locked.Key "the lock's key"
+            let! range = client.GetRangeAsync "one/"
+            Expect.equal range.Kvs[0].Key locked.Key "the lock's key"
             let! _ = client.UnlockAsync(V3Lockpb.UnlockRequest(Key = locked.Key))
             let name = Google.Protobuf.ByteString.CopyFromUtf8 "boss"
             let! elected = client.CampaignAsync(V3Electionpb.CampaignRequest(Name = name, Lease = lease.ID, Value = name))

@@ -14,15 +14,15 @@ open Regatta.EndToEnd.Tests.Etcd.Calls
 let private seed () = $"seed {Seed.current}, repeat: REGATTA_TEST_SEED={Seed.current}"
 
 /// Of a transaction with a bad read and a bad put, etcd 3.4 and a node report the put. etcd 3.6 reports the operation that comes first.
-let private haveTwoErrors call (theirs: string) (ours: string) =
+let private haveTwoErrors call (etcd: string) (regatta: string) =
     match call with
-    | Txn _ -> theirs.StartsWith "OutOfRange" && (ours.EndsWith "requested lease not found" || ours.EndsWith "key not found")
+    | Txn _ -> etcd.StartsWith "OutOfRange" && (regatta.EndsWith "requested lease not found" || regatta.EndsWith "key not found")
     | _ -> false
 
 /// Sends a call to both servers and compares their answers. The result is the revision in them, or 0 after an error.
-let private compareCall (theirs: EtcdClient) (ours: EtcdClient) (number: int) call =
+let private compareCall (etcd: EtcdClient) (regatta: EtcdClient) (number: int) call =
     task {
-        let! answers = Task.WhenAll(make theirs call, make ours call)
+        let! answers = Task.WhenAll(execute etcd call, execute regatta call)
         let (expected, revision), (actual, _) = answers[0], answers[1]
 
         if expected <> actual && not (haveTwoErrors call expected actual) then
@@ -31,26 +31,26 @@ let private compareCall (theirs: EtcdClient) (ours: EtcdClient) (number: int) ca
         return revision
     }
 
-let private calls place name count =
+let private calls siteRole name count =
     testCase $"have etcd's answers and errors, at {name}" (fun () ->
-        (sideBySide place (fun theirs ours ->
+        (sideBySide siteRole (fun etcd regatta ->
             task {
                 let random = Random Seed.current
                 let mutable newest = 1L
 
                 for number in 1..count do
-                    let! revision = compareCall theirs ours number (draw random newest)
+                    let! revision = compareCall etcd regatta number (randomCall random newest)
                     newest <- max newest revision
 
                 // The last revision is known to all watches.
-                let! last = theirs.Kv.PutAsync(PutRequest(Key = Google.Protobuf.ByteString.CopyFromUtf8 "a"), options ()).ResponseAsync
-                let! _ = ours.Kv.PutAsync(PutRequest(Key = Google.Protobuf.ByteString.CopyFromUtf8 "a"), options ()).ResponseAsync
+                let! last = etcd.Kv.PutAsync(PutRequest(Key = Google.Protobuf.ByteString.CopyFromUtf8 "a"), options ()).ResponseAsync
+                let! _ = regatta.Kv.PutAsync(PutRequest(Key = Google.Protobuf.ByteString.CopyFromUtf8 "a"), options ()).ResponseAsync
 
                 let mutable compared = 0
 
                 for number in 1 .. Scale.pick 20 200 do
-                    let request = drawWatch random newest
-                    let! events = Task.WhenAll(watch theirs request last.Header.Revision, watch ours request last.Header.Revision)
+                    let request = randomWatch random newest
+                    let! events = Task.WhenAll(watch etcd request last.Header.Revision, watch regatta request last.Header.Revision)
                     Expect.equal events[1] events[0] $"watch {number} ({seed ()}): {request}"
                     compared <- compared + events[0].Length
 
@@ -64,7 +64,7 @@ let private needsCorrectProgress () =
     Machine.needsCommand "comparing progress notifications with etcd's" etcdCommand
 
     let version =
-        System.Version(Text.RegularExpressions.Regex.Match(Machine.must etcdCommand [ "--version" ], @"\d+\.\d+\.\d+").Value)
+        System.Version(Text.RegularExpressions.Regex.Match(Machine.runOrFail etcdCommand [ "--version" ], @"\d+\.\d+\.\d+").Value)
 
     if version < System.Version(3, 6) then
         skiptest $"left out: comparing progress notifications needs etcd 3.6, not {version}; set REGATTA_TEST_ETCD to its path"
@@ -73,7 +73,7 @@ let private needsCorrectProgress () =
 type private Watches(client: EtcdClient, isEtcd: bool) =
     let stream = client.Watch.Watch(options ())
     let events = ResizeArray<int64 * string>()
-    let ask () = stream.RequestStream.WriteAsync(WatchRequest(ProgressRequest = WatchProgressRequest()))
+    let requestProgress () = stream.RequestStream.WriteAsync(WatchRequest(ProgressRequest = WatchProgressRequest()))
 
     let next () =
         task {
@@ -98,7 +98,7 @@ type private Watches(client: EtcdClient, isEtcd: bool) =
     member _.Progress() =
         task {
             let mutable reported = None
-            do! ask ()
+            do! requestProgress ()
 
             while reported.IsNone do
                 let reading = next ()
@@ -106,7 +106,7 @@ type private Watches(client: EtcdClient, isEtcd: bool) =
                 // etcd ignores the request while a watch catches up. A node must answer the first one.
                 while isEtcd && not reading.IsCompleted do
                     let! _ = Task.WhenAny(reading, Task.Delay 50)
-                    if not reading.IsCompleted then do! ask ()
+                    if not reading.IsCompleted then do! requestProgress ()
 
                 let! answer = reading
                 if answer.WatchId = -1L then reported <- Some answer.Header.Revision
@@ -119,34 +119,34 @@ type private Watches(client: EtcdClient, isEtcd: bool) =
         member _.Dispose() = stream.Dispose()
 
 /// Each round opens a stream of watches, some of which must catch up, makes random calls, and then asks for progress.
-let private progress place name rounds =
+let private progress siteRole name rounds =
     testCase $"have etcd's events before each progress notification, at {name}" (fun () ->
         needsCorrectProgress ()
 
-        (sideBySide place (fun theirs ours ->
+        (sideBySide siteRole (fun etcd regatta ->
             task {
                 let random = Random Seed.current
                 let mutable newest = 1L
                 let mutable compared = 0
 
                 for round in 1..rounds do
-                    let requests = [ for id in 1 .. random.Next(1, 5) -> drawProgressWatch random id newest ]
-                    use theirWatches = new Watches(theirs, isEtcd = true)
-                    use ourWatches = new Watches(ours, isEtcd = false)
+                    let requests = [ for id in 1 .. random.Next(1, 5) -> randomProgressWatch random id newest ]
+                    use etcdWatches = new Watches(etcd, isEtcd = true)
+                    use regattaWatches = new Watches(regatta, isEtcd = false)
 
                     for request in requests do
-                        let! _ = Task.WhenAll(theirWatches.Create request, ourWatches.Create request)
+                        let! _ = Task.WhenAll(etcdWatches.Create request, regattaWatches.Create request)
                         ()
 
                     for _ in 1 .. random.Next 20 do
-                        match draw random newest with
+                        match randomCall random newest with
                         // It would end a watch that catches up, or not, by chance.
                         | Compact _ -> ()
                         | call ->
-                            let! revision = compareCall theirs ours round call
+                            let! revision = compareCall etcd regatta round call
                             newest <- max newest revision
 
-                    let! answers = Task.WhenAll(theirWatches.Progress(), ourWatches.Progress())
+                    let! answers = Task.WhenAll(etcdWatches.Progress(), regattaWatches.Progress())
                     Expect.equal answers[1] answers[0] $"""round {round} ({seed ()}): {String.Join(", ", requests)}"""
                     compared <- compared + (fst answers[0]).Length
 

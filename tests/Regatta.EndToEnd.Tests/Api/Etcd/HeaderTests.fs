@@ -41,9 +41,9 @@ let private headers (node: Ports) =
       "transaction", client.Kv.Txn(TxnRequest(), options ()).Header
       renewals.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = lease.ID)).Wait()
       "renewal", (next renewals.ResponseStream).Header
-      let left = client.Lease.LeaseTimeToLive(LeaseTimeToLiveRequest(ID = lease.ID), options ())
-      Expect.isTrue (0L < left.TTL && left.TTL <= lease.TTL) $"the remaining TTL, {left.TTL}"
-      "time to live", left.Header
+      let timeToLive = client.Lease.LeaseTimeToLive(LeaseTimeToLiveRequest(ID = lease.ID), options ())
+      Expect.isTrue (0L < timeToLive.TTL && timeToLive.TTL <= lease.TTL) $"the remaining TTL, {timeToLive.TTL}"
+      "time to live", timeToLive.Header
       "lock", client.Lock.Lock(LockRequest(Name = key, Lease = lease.ID), options ()).Header
       "revocation", client.Lease.LeaseRevoke(LeaseRevokeRequest(ID = lease.ID), options ()).Header
       let status = client.Maintenance.Status(StatusRequest(), options ())
@@ -51,15 +51,15 @@ let private headers (node: Ports) =
       "status", status.Header ]
 
 /// Remembers the terms of all nodes.
-type private Observer() =
+type private HeaderChecker() =
     let terms = Dictionary<uint64 * uint64, uint64>()
 
     /// Checks the invariants at all nodes of a site. Returns its cluster id and its lowest term.
     member _.Check(site: Ports list) =
         for node in site do
-            (writable node).GetAwaiter().GetResult()
+            (waitUntilWritable node).GetAwaiter().GetResult()
 
-        let seen =
+        let observations =
             [ for index, node in List.indexed site do
                   for call, header in headers node do
                       let sender = header.ClusterId, header.MemberId
@@ -68,15 +68,19 @@ type private Observer() =
                       terms[sender] <- header.RaftTerm
                       header ]
 
-        Expect.allEqual (List.map (fun (header: ResponseHeader) -> header.ClusterId) seen) seen.Head.ClusterId "cluster_id in one site"
-        seen.Head.ClusterId, seen |> List.map _.RaftTerm |> List.min
+        Expect.allEqual
+            (List.map (fun (header: ResponseHeader) -> header.ClusterId) observations)
+            observations.Head.ClusterId
+            "cluster_id in one site"
+
+        observations.Head.ClusterId, observations |> List.map _.RaftTerm |> List.min
 
 let private twoSites =
     Sites.test "keep their invariants through elections, restarts, promotions and a restore" (fun () ->
         withProcesses (1, 3) [] (fun sites ->
             task {
-                use scratch = new Scratch()
-                let observer = Observer()
+                use scratch = new TempDirectory()
+                let observer = HeaderChecker()
                 let ids () = [ for site in [ sites.Leader; sites.Followers ] -> fst (observer.Check site) ]
                 let first = ids ()
                 Expect.notEqual first[0] first[1] "the sites count their terms separately"
@@ -89,8 +93,8 @@ let private twoSites =
                 Expect.equal (ids ()) first "cluster_id after elections and restarts"
                 regatta sites.Follower [ "site"; "promote"; "--yes" ]
                 Expect.equal (ids ()) first "cluster_id after a planned promotion"
-                regatta sites.Follower [ "backup"; "create"; scratch.Sub "backup" ]
-                regatta sites.Follower [ "backup"; "restore"; scratch.Sub "backup"; "--replace"; "--yes" ]
+                regatta sites.Follower [ "backup"; "create"; scratch.PathOf "backup" ]
+                regatta sites.Follower [ "backup"; "restore"; scratch.PathOf "backup"; "--replace"; "--yes" ]
                 let restored = ids ()
                 Expect.hasLength (List.distinct (first @ restored)) 4 "cluster_id after a restore"
 
@@ -99,8 +103,8 @@ let private twoSites =
 
                 let survivor = sites.Leader.Head
                 let request = [ $"http://127.0.0.1:{survivor.Etcd}/v3/watch"; "-d"; """{"create_request":{"key":"YQ=="}}""" ]
-                use watch = new Background("curl", [ "-sSN"; "--noproxy"; "*"; "-w"; "ended" ] @ request)
-                do! watch.Until("the watch", (fun () -> not watch.Lines.IsEmpty))
+                use watch = new BackgroundProcess("curl", [ "-sSN"; "--noproxy"; "*"; "-w"; "ended" ] @ request)
+                do! watch.WaitUntil("the watch", (fun () -> not watch.Lines.IsEmpty))
                 regatta survivor [ "site"; "promote"; "--force"; "--yes" ]
                 do! until "the end of the gateway's response" (fun () -> List.last watch.Lines = "ended")
                 Expect.stringContains watch.Lines[1] "\"compact_revision\"" "the last message of the watch"
@@ -111,8 +115,8 @@ let private copied =
     Sites.test "have a new cluster_id when the leader site continues from a copied directory with a lower term" (fun () ->
         withProcesses (1, 0) [] (fun sites ->
             task {
-                let observer = Observer()
-                do! sites.Restart(0, (fun data -> Machine.must "cp" [ "-a"; data; $"{data}-copy" ] |> ignore))
+                let observer = HeaderChecker()
+                do! sites.Restart(0, (fun data -> Machine.runOrFail "cp" [ "-a"; data; $"{data}-copy" ] |> ignore))
                 do! sites.Restart 0
                 let cluster, term = observer.Check sites.Leader
 

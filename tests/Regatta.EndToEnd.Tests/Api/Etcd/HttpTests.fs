@@ -16,27 +16,27 @@ open Regatta.EndToEnd.Tests.Etcd.Site
 
 /// The status and the body.
 let curl (arguments: string list) =
-    let printed = Machine.must "curl" ([ "-sS"; "--noproxy"; "*"; "-w"; "%{http_code}" ] @ arguments)
+    let printed = Machine.runOrFail "curl" ([ "-sS"; "--noproxy"; "*"; "-w"; "%{http_code}" ] @ arguments)
     int printed[printed.Length - 3 ..], printed[.. printed.Length - 4]
 
 let get (ports: Ports) (path: string) = curl [ $"http://127.0.0.1:{ports.Etcd}{path}" ]
 
-let healthy (ports: Ports) = until "a healthy etcd port" (fun () -> fst (get ports "/health") = 200)
+let waitForHealthy (ports: Ports) = until "a healthy etcd port" (fun () -> fst (get ports "/health") = 200)
 
 /// In a request, 'text' stands for its base64 in double quotes.
 let private encode (json: string) =
-    Regex.Replace(json, "'([^']*)'", (fun found -> $"\"{Convert.ToBase64String(Encoding.UTF8.GetBytes found.Groups[1].Value)}\""))
+    Regex.Replace(json, "'([^']*)'", (fun regexMatch -> $"\"{Convert.ToBase64String(Encoding.UTF8.GetBytes regexMatch.Groups[1].Value)}\""))
 
 let private post (address: string) (path: string) (json: string) = curl [ $"http://{address}/v3/{path}"; "-d"; encode json ]
 
 /// The first lines of a stream that does not end.
 let private lines (address: string) (path: string) (json: string) (count: int) =
-    use client = new Background("curl", [ "-sSN"; "--noproxy"; "*"; $"http://{address}/v3/{path}"; "-d"; encode json ])
+    use client = new BackgroundProcess("curl", [ "-sSN"; "--noproxy"; "*"; $"http://{address}/v3/{path}"; "-d"; encode json ])
     (until $"{count} lines of {path}" (fun () -> client.Lines.Length >= count)).GetAwaiter().GetResult()
     List.take count client.Lines
 
 /// Without what differs between any two servers. HeaderTests.fs checks those fields.
-let private anonymous (reply: string) = Regex.Replace(reply, "\"(cluster_id|member_id)\":\"\\d+\",|,\"raft_term\":\"\\d+\"", "").Trim()
+let private stripServerIds (reply: string) = Regex.Replace(reply, "\"(cluster_id|member_id)\":\"\\d+\",|,\"raft_term\":\"\\d+\"", "").Trim()
 
 let private calls =
     [ "kv/put", """{"key":'a',"value":'>>>???'}"""
@@ -63,17 +63,17 @@ let private calls =
       "election/leader", """{"name":'chief'}"""
       "kv/compaction", """{"revision":3}""" ]
 
-let private gateway place =
-    Sites.test $"the gateway answers curl as etcd does, at the {place}" (fun () ->
-        sideBySideAt place (fun theirs ours ->
+let private gateway siteRole =
+    Sites.test $"the gateway answers curl as etcd does, at the {siteRole}" (fun () ->
+        sideBySideAt siteRole (fun etcdAddress regattaAddress ->
             task {
                 let fields (status, reply: string) =
                     // etcd 3.4 has the fields of an error in another order.
                     status,
-                    (if status = 200 then [ anonymous reply ] else List.sort (List.ofArray (reply.Trim().Trim('{', '}').Split ',')))
+                    (if status = 200 then [ stripServerIds reply ] else List.sort (List.ofArray (reply.Trim().Trim('{', '}').Split ',')))
 
                 for path, json in calls do
-                    Expect.equal (fields (post ours path json)) (fields (post theirs path json)) $"{path} {json}"
+                    Expect.equal (fields (post regattaAddress path json)) (fields (post etcdAddress path json)) $"{path} {json}"
 
                 for path, json, count in
                     [ "watch", """{"create_request":{"key":'a',"range_end":'c',"start_revision":4,"prev_kv":true}}""", 2
@@ -82,14 +82,14 @@ let private gateway place =
                     let read address =
                         lines address path json count |> List.map (fun line -> Regex.Replace(line, "\"header\":{[^}]*},", ""))
 
-                    Expect.equal (read ours) (read theirs) path
+                    Expect.equal (read regattaAddress) (read etcdAddress) path
 
-                for path, json, wanted in
+                for path, json, expectedText in
                     [ "lease/leases", "", """"leases":[{"ID":"7"}]"""
                       "lease/keepalive", """{"ID":7} {"ID":7}""", "\"}}\n{\"result\":{\"header\""
                       "kv/lease/timetolive", """{"ID":7,"keys":true}""", encode """"grantedTTL":"600","keys":['chief/7']"""
                       "election/resign", """{"leader":{"key":'chief/7',"rev":8}}""", "\"revision\":\"10\""
-                      "cluster/member/list", "{}", $""""clientURLs":["http://{ours}"]"""
+                      "cluster/member/list", "{}", $""""clientURLs":["http://{regattaAddress}"]"""
                       "maintenance/status", "{}", "\"version\":\"3.5."
                       "maintenance/alarm", "{}", "header"
                       "maintenance/defragment", "{}", "header"
@@ -98,9 +98,9 @@ let private gateway place =
                       "maintenance/snapshot", "", "\"blob\":"
                       "maintenance/transfer-leadership", """{"targetID":1}""", "header"
                       "auth/status", "{}", "header" ] do
-                    let status, reply = post ours path json
+                    let status, reply = post regattaAddress path json
                     Expect.equal status 200 $"{path}: {reply}"
-                    Expect.stringContains reply wanted path
+                    Expect.stringContains reply expectedText path
             }))
 
 let private endpoints =
@@ -119,23 +119,23 @@ let private badRequests =
     SharedSites.test "the gateway explains bad requests, refuses web pages, and takes values of 2 MiB" (fun sites ->
         task {
             let address = $"127.0.0.1:{sites.Leader.Head.Etcd}"
-            use scratch = new Scratch()
-            File.WriteAllText(scratch.Sub "large", encode $"""{{"key":'gateway/large',"value":'{String('v', 2 <<< 20)}'}}""")
-            File.WriteAllText(scratch.Sub "many", String.replicate 1_000_000 "{}")
+            use scratch = new TempDirectory()
+            File.WriteAllText(scratch.PathOf "large", encode $"""{{"key":'gateway/large',"value":'{String('v', 2 <<< 20)}'}}""")
+            File.WriteAllText(scratch.PathOf "many", String.replicate 1_000_000 "{}")
 
-            for (status, reply), expected, wanted in
+            for (status, reply), expected, expectedText in
                 [ post address "kv/put" """{"key":"not base64!"}""", 400, "base64"
                   post address "watch" "{", 400, "not valid JSON"
-                  curl [ $"http://{address}/v3/watch"; "-d"; "@" + scratch.Sub "many" ], 400, "at most 10000 per call"
+                  curl [ $"http://{address}/v3/watch"; "-d"; "@" + scratch.PathOf "many" ], 400, "at most 10000 per call"
                   post address "auth/user/list" "{}", 501, "regatta access"
                   post address "cluster/member/add" "{}", 501, "regatta node"
                   post address "kv/get" "{}", 501, "/v3/kv/range"
                   curl [ $"http://{address}/v3/kv/put"; "-H"; "Origin: http://a.example"; "-d"; encode """{"key":'page'}""" ],
                   403,
                   "web pages"
-                  curl [ $"http://{address}/v3beta/kv/put"; "-d"; "@" + scratch.Sub "large" ], 200, "revision" ] do
+                  curl [ $"http://{address}/v3beta/kv/put"; "-d"; "@" + scratch.PathOf "large" ], 200, "revision" ] do
                 Expect.equal status expected reply
-                Expect.stringContains reply wanted "the reply"
+                Expect.stringContains reply expectedText "the reply"
         })
 
 let private authority =
@@ -165,20 +165,21 @@ let private probes =
     SharedSites.test "the node probes a silent connection with TCP keep-alive" (fun sites ->
         task {
             use client = new Net.Sockets.TcpClient("127.0.0.1", sites.Follower.Etcd)
-            let own = (nonNull client.Client.LocalEndPoint :?> Net.IPEndPoint).Port
+            let localPort = (nonNull client.Client.LocalEndPoint :?> Net.IPEndPoint).Port
             // The columns: local address, remote address, state, queues, and the kind of the pending timer.
-            let probed = Regex $":%04X{sites.Follower.Etcd} \\w+:%04X{own} 01 \\S+ 02:"
+            let probed = Regex $":%04X{sites.Follower.Etcd} \\w+:%04X{localPort} 01 \\S+ 02:"
             do! until "the keep-alive timer" (fun () -> probed.IsMatch(File.ReadAllText "/proc/net/tcp"))
         })
 
-let private patient = "--dial-timeout=50s --command-timeout=50s"
+let private longTimeoutFlags = "--dial-timeout=50s --command-timeout=50s"
 
 let private unsupported =
     SharedSites.test "etcdctl is told which command manages users and members" (fun sites ->
         task {
-            for command, wanted in [ "user list", "regatta access"; "auth enable", "regatta access"; "member remove 2", "regatta node" ] do
-                let arguments = $"{patient} --endpoints 127.0.0.1:{sites.Follower.Etcd} {command}".Split ' '
-                Expect.stringContains (Machine.run (TimeSpan.FromMinutes 1.) "etcdctl" arguments).Error wanted command
+            for command, expectedText in
+                [ "user list", "regatta access"; "auth enable", "regatta access"; "member remove 2", "regatta node" ] do
+                let arguments = $"{longTimeoutFlags} --endpoints 127.0.0.1:{sites.Follower.Etcd} {command}".Split ' '
+                Expect.stringContains (Machine.run (TimeSpan.FromMinutes 1.) "etcdctl" arguments).Error expectedText command
         })
 
 let private endedWatches =
@@ -193,10 +194,10 @@ let private endedWatches =
             Expect.stringContains (snd (post address "watch" negative)) refusal "a negative revision"
             Expect.stringContains (snd (post address "watch" (create + cancel))) "\"canceled\":true" "a cancelled watch"
             let body = encode (create + cancel + negative + create)
-            use rest = new Background("curl", [ "-sSN"; "--noproxy"; "*"; $"http://{address}/v3/watch"; "-d"; body ])
-            do! rest.Until("all answers", (fun () -> rest.Lines.Length = 4))
+            use rest = new BackgroundProcess("curl", [ "-sSN"; "--noproxy"; "*"; $"http://{address}/v3/watch"; "-d"; body ])
+            do! rest.WaitUntil("all answers", (fun () -> rest.Lines.Length = 4))
             post address "kv/put" """{"key":'ended'}""" |> ignore
-            do! rest.Until("the event of the remaining watch", (fun () -> (List.last rest.Lines).Contains "events"))
+            do! rest.WaitUntil("the event of the remaining watch", (fun () -> (List.last rest.Lines).Contains "events"))
         })
 
 let private pausedNode =
@@ -204,7 +205,7 @@ let private pausedNode =
         withProcesses (3, 1) [] (fun sites ->
             task {
                 let address = $"127.0.0.1:{sites.Follower.Etcd}"
-                do! writable sites.Follower
+                do! waitUntilWritable sites.Follower
                 post address "lease/grant" """{"ID":7,"TTL":600}""" |> ignore
 
                 for paused, leader in [ 1, 2; 2, 3; 3, 1 ] do
@@ -216,12 +217,12 @@ let private pausedNode =
             }))
 
 let private tls =
-    drill "with TLS one port serves curl over HTTP/1.1 and HTTP/2, and etcdctl" (fun fleet ->
+    onRealNodes "with TLS one port serves curl over HTTP/1.1 and HTTP/2, and etcdctl" (fun fleet ->
         task {
             let node = fleet.LeaderSite(1, [ "--tls.client-auth=false" ]).Head
             let key, certificate = fleet.Path "key.pem", fleet.Path "certificate.pem"
             let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1".Split ' '
-            Machine.must "openssl" [ yield! request; "-keyout"; key; "-out"; certificate ] |> ignore
+            Machine.runOrFail "openssl" [ yield! request; "-keyout"; key; "-out"; certificate ] |> ignore
             do! node.Start [ "--api.address"; $"https://{node.Endpoint}"; "--api.cert-filename"; certificate; "--api.key-filename"; key ]
             let url = $"https://127.0.0.1:{node.Ports.Etcd}"
 
@@ -232,7 +233,7 @@ let private tls =
                 Expect.equal status 200 $"{protocol}: {reply}"
 
             Expect.equal
-                (Machine.must "etcdctl" [ yield! patient.Split ' '; "--endpoints"; url; "--cacert"; certificate; "get"; "a" ])
+                (Machine.runOrFail "etcdctl" [ yield! longTimeoutFlags.Split ' '; "--endpoints"; url; "--cacert"; certificate; "get"; "a" ])
                 "a\n1\n"
                 "over gRPC"
         })
@@ -242,16 +243,16 @@ let private passwords =
         withSites 1 (fun sites ->
             task {
                 let regatta arguments =
-                    (Machine.must Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{sites.Leader.Head.Clients}" ])).Trim()
+                    (Machine.runOrFail Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{sites.Leader.Head.Clients}" ])).Trim()
 
                 let etcdctl (ports: Ports) (arguments: string) =
-                    let ran =
+                    let result =
                         Machine.run
                             (TimeSpan.FromMinutes 1.)
                             "etcdctl"
-                            ($"{patient} --endpoints 127.0.0.1:{ports.Etcd} {arguments}".Split ' ')
+                            ($"{longTimeoutFlags} --endpoints 127.0.0.1:{ports.Etcd} {arguments}".Split ' ')
 
-                    ran.Out + ran.Error
+                    result.Out + result.Error
 
                 Expect.stringStarts (etcdctl sites.Follower "--user anybody:x put app/a 1") "OK\n" "without rules a password is ignored"
                 let root = [ "--token"; regatta [ "access"; "token"; "create"; "root" ] ]
@@ -273,14 +274,14 @@ let private passwords =
                           encode """{"key":'app/a'}""" ]
 
                 for ports in [ sites.Leader.Head; sites.Follower ] do
-                    for arguments, wanted in
+                    for arguments, expectedText in
                         [ $"--user app:{password} put app/a 2", "OK"
                           $"--user app:{password} lock app/door echo locked", "locked"
                           $"--user app:{password} put other 2", "Error: etcdserver: permission denied"
                           $"--user app:{password} watch other", "etcdserver: permission denied"
                           $"--user root:{password} get app/a", "Error: etcdserver: authentication failed, invalid user ID or password"
                           "get app/a", "Error: etcdserver: user name is empty" ] do
-                        Expect.stringContains (etcdctl ports arguments) wanted arguments
+                        Expect.stringContains (etcdctl ports arguments) expectedText arguments
 
                     Expect.equal (fst (read ports), fst (get ports "/metrics"), fst (get ports "/health")) (200, 401, 200) "with rules"
 

@@ -37,35 +37,35 @@ let private deletePrefix (client: EtcdClient) (prefix: string) =
     client.Kv.DeleteRange(DeleteRangeRequest(Key = text prefix, RangeEnd = text (prefix + "~")), options ()) |> ignore
 
 let private fill (client: EtcdClient) (prefix: string) count =
-    for some in Seq.chunkBySize 100 (seq { 1..count }) do
+    for chunk in Seq.chunkBySize 100 (seq { 1..count }) do
         let txn = TxnRequest()
-        txn.Success.AddRange [ for number in some -> RequestOp(RequestPut = putOf $"{prefix}%06d{number}" (String('v', 100))) ]
+        txn.Success.AddRange [ for number in chunk -> RequestOp(RequestPut = putOf $"{prefix}%06d{number}" (String('v', 100))) ]
         client.Kv.Txn(txn, options ()) |> ignore
 
 /// Does not print the lists, which may have 100,000 items.
-let private expectSame (ours: 'a seq) (theirs: 'a seq) what =
+let private expectSame (target: 'a seq) (source: 'a seq) description =
     let short (item: 'a) = String(Array.ofSeq (Seq.truncate 500 (string item)))
 
-    for mine, other in Seq.zip ours theirs do
-        if mine <> other then failtest $"{what}: {short mine} instead of {short other}"
+    for actual, other in Seq.zip target source do
+        if actual <> other then failtest $"{description}: {short actual} instead of {short other}"
 
-    Expect.equal (Seq.length ours) (Seq.length theirs) $"{what}: their number"
+    Expect.equal (Seq.length target) (Seq.length source) $"{description}: their number"
 
-let private expectCopy (ours: EtcdClient) (etcd: EtcdClient) =
+let private expectCopy (target: EtcdClient) (etcd: EtcdClient) =
     let all (client: EtcdClient) = client.Kv.Range(RangeRequest(Key = zero, RangeEnd = zero), options ())
-    let mine, theirs = all ours, all etcd
-    Expect.equal mine.Header.Revision theirs.Header.Revision "the revision"
-    expectSame mine.Kvs theirs.Kvs "the keys"
+    let actual, source = all target, all etcd
+    Expect.equal actual.Header.Revision source.Header.Revision "the revision"
+    expectSame actual.Kvs source.Kvs "the keys"
 
-let private refusal (call: unit -> 'a) =
+let private catchRefusal (call: unit -> 'a) =
     try
         failtest $"it was not refused: {call ()}"
     with :? RpcException as e ->
         e.Status.Detail
 
 let private expectReadOnly (client: EtcdClient) =
-    Expect.stringContains (refusal (fun () -> put client "early" "")) "is being imported" "a write"
-    Expect.stringContains (refusal (fun () -> grant client 60L)) "is being imported" "a grant"
+    Expect.stringContains (catchRefusal (fun () -> put client "early" "")) "is being imported" "a write"
+    Expect.stringContains (catchRefusal (fun () -> grant client 60L)) "is being imported" "a grant"
 
 /// A watch of all keys, with previous values.
 type private Watcher(client: EtcdClient, from: int64) =
@@ -123,133 +123,135 @@ type private Writer(etcd: EtcdClient, keys: int) =
         member _.Dispose() = stop.Cancel()
 
 /// An etcd and the sites that import it.
-type private Scene(etcd: EtcdClient, sites: Sites) =
+type private ImportFixture(etcd: EtcdClient, sites: Sites) =
     let endpoints (site: Ports list) = String.concat "," [ for ports in site -> $"127.0.0.1:{ports.Clients}" ]
-    let ours = new EtcdClient(sites.Leader.Head.Etcd)
+    let target = new EtcdClient(sites.Leader.Head.Etcd)
     let follower = new EtcdClient(sites.Follower.Etcd)
     member _.Etcd = etcd
     member _.Sites = sites
-    member _.Ours = ours
+    member _.Target = target
     member _.Follower = follower
 
     /// The site that commands go to.
     member val Site = sites.Leader with get, set
 
-    member val From = etcd.Address with get, set
-    member scene.Endpoints = endpoints scene.Site
+    member val SourceAddress = etcd.Address with get, set
+    member fixture.Endpoints = endpoints fixture.Site
 
-    member private scene.Line(command: string) =
+    member private fixture.Line(command: string) =
         [ yield! command.Split ' '
-          if command.StartsWith "migrate" then yield! [ "--from"; scene.From ]
-          yield! [ "--timeout"; "2m"; "--endpoints"; scene.Endpoints ] ]
+          if command.StartsWith "migrate" then yield! [ "--from"; fixture.SourceAddress ]
+          yield! [ "--timeout"; "2m"; "--endpoints"; fixture.Endpoints ] ]
 
-    member scene.Run command = Machine.run (TimeSpan.FromMinutes 10.) Build.regatta (scene.Line command)
+    member fixture.Run command = Machine.run (TimeSpan.FromMinutes 10.) Build.regatta (fixture.Line command)
 
-    member scene.Must command =
-        let result = scene.Run command
+    member fixture.RunOk command =
+        let result = fixture.Run command
         Expect.equal result.ExitCode 0 $"{command}: {result.Error}"
         result.Out
 
-    member scene.Refuses(command, reason: string) =
-        let result = scene.Run command
+    member fixture.ExpectRefused(command, reason: string) =
+        let result = fixture.Run command
         Expect.stringContains result.Error reason command
         Expect.equal result.ExitCode 1 $"{command}: {result.Error}"
 
-    member scene.Start command = new Background(Build.regatta, scene.Line command)
+    member fixture.Start command = new BackgroundProcess(Build.regatta, fixture.Line command)
 
     interface IDisposable with
-        member _.Dispose() = List.iter (fun (client: IDisposable) -> client.Dispose()) [ ours; follower ]
+        member _.Dispose() = List.iter (fun (client: IDisposable) -> client.Dispose()) [ target; follower ]
 
-let private says (program: Background) (line: string) = program.Until(line, fun () -> program.Lines |> List.exists _.Contains(line))
+let private waitForOutput (program: BackgroundProcess) (line: string) =
+    program.WaitUntil(line, fun () -> program.Lines |> List.exists _.Contains(line))
 
-let private withEtcd (ports: Ports) more (body: EtcdClient -> Task<unit>) =
+let private withEtcd (ports: Ports) extraArgs (body: EtcdClient -> Task<unit>) =
     task {
         Machine.needsCommand "importing an etcd" "etcd"
-        use server = new EtcdServer(ports, more)
+        use server = new EtcdServer(ports, extraArgs)
         use client = new EtcdClient(ports.Clients)
         do! server.Ready client
         do! body client
     }
 
 /// A busy machine must not cause elections.
-let private calm = [ "--raft.election-timeout"; "5s" ]
+let private slowElectionOptions = [ "--raft.election-timeout"; "5s" ]
 
-let private withScene nodes (ports: Ports) more (body: Scene -> Task<unit>) =
-    withEtcd ports more (fun etcd ->
-        withProcesses (nodes, 1) calm (fun sites ->
+let private withFixture nodes (ports: Ports) extraArgs (body: ImportFixture -> Task<unit>) =
+    withEtcd ports extraArgs (fun etcd ->
+        withProcesses (nodes, 1) slowElectionOptions (fun sites ->
             task {
-                use scene = new Scene(etcd, sites)
-                do! body scene
+                use fixture = new ImportFixture(etcd, sites)
+                do! body fixture
 
                 for node in sites.Nodes do
-                    Expect.isEmpty node.Process.Mistakes "internal errors"
+                    Expect.isEmpty node.Process.InternalErrors "internal errors"
             }))
 
-let private test name nodes (body: Scene -> Task<unit>) =
+let private test name nodes (body: ImportFixture -> Task<unit>) =
     Sites.test name (fun () ->
         task {
             use ports = Ports.Take()
             // etcd's timeout of a write grows with it.
-            do! withScene nodes ports [ "--election-timeout=5000" ] body
+            do! withFixture nodes ports [ "--election-timeout=5000" ] body
         })
 
 /// Waits for a node that may be fetching the table, until its answer for a key fulfils a condition.
-let private waitFor (client: EtcdClient) (key: ByteString) what (holds: RangeResponse -> bool) =
-    until $"{what} at {client.Address}" (fun () ->
+let private waitFor (client: EtcdClient) (key: ByteString) description (condition: RangeResponse -> bool) =
+    until $"{description} at {client.Address}" (fun () ->
         try
-            holds (client.Kv.Range(RangeRequest(Key = key, Serializable = true), options ()))
-        with :? RpcException as e when isLoss e ->
+            condition (client.Kv.Range(RangeRequest(Key = key, Serializable = true), options ()))
+        with :? RpcException as e when isNodeLossError e ->
             false)
 
-let private reaches client (revision: int64) = waitFor client zero $"revision {revision}" (fun found -> found.Header.Revision >= revision)
+let private waitForRevision client (revision: int64) =
+    waitFor client zero $"revision {revision}" (fun response -> response.Header.Revision >= revision)
 
 let private move (keys: int) nodes =
     test
         $"an etcd with {keys} keys is imported under writes, and a client continues its watch at both sites without a gap"
         nodes
-        (fun scene ->
+        (fun fixture ->
             task {
-                let etcd = scene.Etcd
+                let etcd = fixture.Etcd
                 fill etcd "key/" keys
                 fill etcd ("bulk/" + String('b', 1000)) 400
                 put etcd longKey "long" |> ignore
-                let held, keyless = grant etcd 3000L, grant etcd 5000L
-                putLeased etcd "held" held
+                let leaseWithKeys, keyless = grant etcd 3000L, grant etcd 5000L
+                putLeased etcd "held" leaseWithKeys
                 compact etcd
                 let first = revisionOf etcd
                 use client = new Watcher(etcd, first + 1L)
                 use writer = new Writer(etcd, keys)
 
-                let took = Stopwatch.StartNew()
-                use import = scene.Start "migrate start default"
-                do! says import "following etcd"
-                let copied = took.Elapsed
-                List.iter expectReadOnly [ scene.Ours; scene.Follower ]
-                let seen = client.Until(revisionOf etcd)
-                let last = (List.last seen).Kv.ModRevision
+                let stopwatch = Stopwatch.StartNew()
+                use import = fixture.Start "migrate start default"
+                do! waitForOutput import "following etcd"
+                let copied = stopwatch.Elapsed
+                List.iter expectReadOnly [ fixture.Target; fixture.Follower ]
+                let events = client.Until(revisionOf etcd)
+                let last = (List.last events).Kv.ModRevision
 
                 // The client misses these. One has more changes than a request of the import.
                 deletePrefix etcd "bulk/"
-                do! reaches scene.Ours (put etcd longKey "longer")
+                do! waitForRevision fixture.Target (put etcd longKey "longer")
                 import.Kill()
                 put etcd "after the import has stopped" "" |> ignore
                 writer.Stop()
                 let final = revisionOf etcd
-                took.Restart()
-                Expect.equal (scene.Must "migrate finish default") $"revision {final}\n" "the switch"
+                stopwatch.Restart()
+                Expect.equal (fixture.RunOk "migrate finish default") $"revision {final}\n" "the switch"
 
                 printfn
-                    $"{keys} keys, {final - first} revisions: following after {copied}, switched in {took.Elapsed} (seed {Seed.current})"
+                    $"{keys} keys, {final - first} revisions: following after {copied}, switched in {stopwatch.Elapsed} (seed {Seed.current})"
 
                 let missed = client.Until final
-                do! reaches scene.Follower final
+                do! waitForRevision fixture.Follower final
 
-                for site in [ scene.Ours; scene.Follower ] do
+                for site in [ fixture.Target; fixture.Follower ] do
                     expectCopy site etcd
                     use continued = new Watcher(site, last + 1L)
                     expectSame (continued.Until final) missed "the events after the client's last revision"
                     use oldest = new Watcher(site, first + 1L)
-                    expectSame (oldest.Until final) (seen @ missed) "all imported events"
+                    expectSame (oldest.Until final) (events @ missed) "all imported events"
 
                     for start in [ 1L; first ] do
                         use older = new Watcher(site, start)
@@ -261,67 +263,67 @@ let private move (keys: int) nodes =
 
                     expectSame (past site) (past etcd) "the keys at the client's last revision"
                     let before () = site.Kv.Range(RangeRequest(Key = zero, Revision = first - 1L), options ())
-                    Expect.stringContains (refusal before) "has been compacted" "a read before the history"
+                    Expect.stringContains (catchRefusal before) "has been compacted" "a read before the history"
 
                 let leases (client: EtcdClient) =
                     [ for lease in client.Lease.LeaseLeases(LeaseLeasesRequest(), options ()).Leases do
-                          let found = client.Lease.LeaseTimeToLive(LeaseTimeToLiveRequest(ID = lease.ID, Keys = true), options ())
-                          found.ID, found.GrantedTTL, List.sort [ for key in found.Keys -> key.ToStringUtf8() ] ]
+                          let response = client.Lease.LeaseTimeToLive(LeaseTimeToLiveRequest(ID = lease.ID, Keys = true), options ())
+                          response.ID, response.GrantedTTL, List.sort [ for key in response.Keys -> key.ToStringUtf8() ] ]
                     |> List.sort
 
-                expectSame (leases scene.Ours) (leases etcd) "the leases"
-                use live = new Watcher(scene.Follower, final + 1L)
-                putLeased scene.Follower "new" keyless
-                revoke scene.Ours held
+                expectSame (leases fixture.Target) (leases etcd) "the leases"
+                use live = new Watcher(fixture.Follower, final + 1L)
+                putLeased fixture.Follower "new" keyless
+                revoke fixture.Target leaseWithKeys
 
                 Expect.equal
                     [ for change in live.Until(final + 2L) -> change.Kv.Key.ToStringUtf8(), change.Kv.ModRevision ]
                     [ "new", final + 1L; "held", final + 2L ]
                     "the table continues etcd's revisions"
 
-                revoke etcd held
+                revoke etcd leaseWithKeys
 
                 Expect.stringContains
-                    (scene.Must "migrate finish default --dry-run")
+                    (fixture.RunOk "migrate finish default --dry-run")
                     "later_writes 0"
                     "the end of a lease at etcd is no write"
 
                 put etcd "late" "" |> ignore
-                scene.Refuses("migrate finish default --dry-run", $"put of key \"late\" at revision {final + 2L}")
+                fixture.ExpectRefused("migrate finish default --dry-run", $"put of key \"late\" at revision {final + 2L}")
             })
 
 let private interruptions =
-    test "an import continues after its node, its command, its way to etcd and the table's leader have failed" 3 (fun scene ->
+    test "an import continues after its node, its command, its way to etcd and the table's leader have failed" 3 (fun fixture ->
         task {
-            let etcd, sites = scene.Etcd, scene.Sites
+            let etcd, sites = fixture.Etcd, fixture.Sites
             fill etcd "key/" 500
             compact etcd
             let first = revisionOf etcd
 
             // A copy that has begun at the first node.
-            use channels = Channels.to' sites.Leader.Head.Clients None
+            use channels = Channels.create sites.Leader.Head.Clients None
             use load = Regatta.Protocol.V1Ext.Import.ImportClient(channels.Current.Invoker).Load()
             do! load.RequestStream.WriteAsync(LoadRequest(Table = Launch.table, Source = "other", Revision = 9L, More = true))
             let! _ = load.ResponseStream.MoveNext CancellationToken.None
-            expectReadOnly scene.Ours
+            expectReadOnly fixture.Target
             do! sites.Nodes[0].Process.Kill()
-            scene.Site <- sites.Leader.Tail
-            do! until "a leader" (fun () -> (scene.Run "kv get key --consistency site").ExitCode = 3)
+            fixture.Site <- sites.Leader.Tail
+            do! until "a leader" (fun () -> (fixture.Run "kv get key --consistency site").ExitCode = 3)
 
             use writer = new Writer(etcd, 500)
-            use killed = scene.Start "migrate start default"
-            do! says killed "following etcd"
+            use killed = fixture.Start "migrate start default"
+            do! waitForOutput killed "following etcd"
             killed.Kill()
             do! sites.Restart 0
-            scene.Site <- sites.Leader
+            fixture.Site <- sites.Leader
             use firstWay = new Relay()
-            firstWay.LeadTo(Some(Uri($"http://{etcd.Address}").Port))
-            scene.From <- $"{firstWay.Address},{etcd.Address}"
-            use import = scene.Start "migrate start default"
-            do! says import "following etcd"
-            do! reaches scene.Ours (put etcd "comes by the first way" "")
+            firstWay.ForwardTo(Some(Uri($"http://{etcd.Address}").Port))
+            fixture.SourceAddress <- $"{firstWay.Address},{etcd.Address}"
+            use import = fixture.Start "migrate start default"
+            do! waitForOutput import "following etcd"
+            do! waitForRevision fixture.Target (put etcd "comes by the first way" "")
             firstWay.Close()
-            do! says import "etcd at"
+            do! waitForOutput import "etcd at"
 
             // One of them leads the table, and the command uses one of them.
             for index in 0..2 do
@@ -329,14 +331,14 @@ let private interruptions =
 
             writer.Stop()
             let final = revisionOf etcd
-            do! reaches scene.Ours final
+            do! waitForRevision fixture.Target final
             Expect.all import.Lines (fun line -> not (line.Contains "copying")) "it has continued"
             // The other command still follows.
-            scene.Must "migrate finish default" |> ignore
-            expectCopy scene.Ours etcd
-            use ours = new Watcher(scene.Ours, first + 1L)
-            use theirs = new Watcher(etcd, first + 1L)
-            expectSame (ours.Until final) (theirs.Until final) "the events"
+            fixture.RunOk "migrate finish default" |> ignore
+            expectCopy fixture.Target etcd
+            use targetWatcher = new Watcher(fixture.Target, first + 1L)
+            use sourceWatcher = new Watcher(etcd, first + 1L)
+            expectSame (targetWatcher.Until final) (sourceWatcher.Until final) "the events"
 
             for ports in sites.Leader do
                 use node = new EtcdClient(ports.Etcd)
@@ -344,42 +346,42 @@ let private interruptions =
 
             put etcd "late" "" |> ignore
             do! until "the other command to end" (fun () -> List.contains "finished default" import.Lines)
-            Expect.isEmpty (scene.Ours.Kv.Range(RangeRequest(Key = text "late"), options ()).Kvs) "it has applied nothing more"
+            Expect.isEmpty (fixture.Target.Kv.Range(RangeRequest(Key = text "late"), options ()).Kvs) "it has applied nothing more"
         })
 
 let private compactions =
-    test "an import copies again if its next revision is compacted or too large, a new command only with --restart" 1 (fun scene ->
+    test "an import copies again if its next revision is compacted or too large, a new command only with --restart" 1 (fun fixture ->
         task {
-            let etcd = scene.Etcd
+            let etcd = fixture.Etcd
 
             let outrun () =
                 fill etcd "key/" 300
                 compact etcd
 
             outrun ()
-            scene.Must "migrate start default --once" |> ignore
+            fixture.RunOk "migrate start default --once" |> ignore
             outrun ()
-            scene.Refuses("migrate start default", "the migration cannot continue: etcd has compacted")
-            scene.Refuses("migrate finish default", "regatta migrate start --restart")
-            use import = scene.Start "migrate start default --restart"
-            do! says import "following etcd"
-            do! scene.Sites.Nodes[0].Process.Kill()
+            fixture.ExpectRefused("migrate start default", "the migration cannot continue: etcd has compacted")
+            fixture.ExpectRefused("migrate finish default", "regatta migrate start --restart")
+            use import = fixture.Start "migrate start default --restart"
+            do! waitForOutput import "following etcd"
+            do! fixture.Sites.Nodes[0].Process.Kill()
             put etcd "unnoticed" "" |> ignore
-            do! says import "trying again"
+            do! waitForOutput import "trying again"
             outrun ()
-            do! scene.Sites.Restart 0
-            do! says import "copying its newest revision"
-            do! reaches scene.Follower (revisionOf etcd)
-            expectCopy scene.Follower etcd
+            do! fixture.Sites.Restart 0
+            do! waitForOutput import "copying its newest revision"
+            do! waitForRevision fixture.Follower (revisionOf etcd)
+            expectCopy fixture.Follower etcd
 
             // A deletion of 36 MB of keys.
             for number in 1..24 do
                 put etcd $"{longKey}{number}" "" |> ignore
 
             deletePrefix etcd "kk"
-            do! says import "is too large"
-            do! reaches scene.Follower (revisionOf etcd)
-            expectCopy scene.Follower etcd
+            do! waitForOutput import "is too large"
+            do! waitForRevision fixture.Follower (revisionOf etcd)
+            expectCopy fixture.Follower etcd
         })
 
 let private mistakes =
@@ -389,106 +391,108 @@ let private mistakes =
                 use ports = Ports.Take()
                 use otherPorts = Ports.Take()
 
-                let at ports (body: Scene -> unit) =
+                let at ports (body: ImportFixture -> unit) =
                     withEtcd ports [] (fun etcd ->
                         task {
-                            use scene = new Scene(etcd, sites)
-                            body scene
+                            use fixture = new ImportFixture(etcd, sites)
+                            body fixture
                         })
 
                 do!
-                    at ports (fun scene ->
-                        put scene.Etcd "a" "first" |> ignore
-                        put scene.Ours "own" "" |> ignore
-                        scene.Refuses("migrate start default --restart", "already has keys, so nothing was imported")
-                        scene.Refuses("migrate finish default", "there is no import into table default")
-                        put scene.Ours "own" "still writable" |> ignore
-                        scene.Must "table delete default --yes" |> ignore
-                        Expect.equal (scene.Must "migrate start default --once") "revision 2\nkeys 1\n" "the revisions are etcd's"
-                        use whole = new Watcher(scene.Ours, 1L)
+                    at ports (fun fixture ->
+                        put fixture.Etcd "a" "first" |> ignore
+                        put fixture.Target "own" "" |> ignore
+                        fixture.ExpectRefused("migrate start default --restart", "already has keys, so nothing was imported")
+                        fixture.ExpectRefused("migrate finish default", "there is no import into table default")
+                        put fixture.Target "own" "still writable" |> ignore
+                        fixture.RunOk "table delete default --yes" |> ignore
+                        Expect.equal (fixture.RunOk "migrate start default --once") "revision 2\nkeys 1\n" "the revisions are etcd's"
+                        use whole = new Watcher(fixture.Target, 1L)
                         Expect.hasLength (whole.Until 2L) 1 "a history that was never compacted can be watched from its beginning"
-                        scene.Refuses("table revert default --to 1 --yes", "is being imported")
-                        put scene.Etcd longKey "" |> ignore
-                        scene.Refuses("migrate start plain", "give the table a port in etcd.listen")
-                        scene.Site <- [ sites.Follower ]
-                        scene.Refuses("migrate start default", "this node cannot import tables"))
+                        fixture.ExpectRefused("table revert default --to 1 --yes", "is being imported")
+                        put fixture.Etcd longKey "" |> ignore
+                        fixture.ExpectRefused("migrate start plain", "give the table a port in etcd.listen")
+                        fixture.Site <- [ sites.Follower ]
+                        fixture.ExpectRefused("migrate start default", "this node cannot import tables"))
 
-                do! at otherPorts (fun scene -> scene.Refuses("migrate start default", "table default was imported from etcd cluster"))
+                do!
+                    at otherPorts (fun fixture ->
+                        fixture.ExpectRefused("migrate start default", "table default was imported from etcd cluster"))
 
                 // With the same addresses it has the same cluster id.
                 do!
-                    at ports (fun scene ->
-                        scene.Refuses("migrate start default", "the table is at revision 2, but etcd only at 1")
-                        put scene.Etcd "a" "second" |> ignore
-                        put scene.Etcd "b" "" |> ignore
+                    at ports (fun fixture ->
+                        fixture.ExpectRefused("migrate start default", "the table is at revision 2, but etcd only at 1")
+                        put fixture.Etcd "a" "second" |> ignore
+                        put fixture.Etcd "b" "" |> ignore
 
                         for command in [ "start default"; "finish default"; "finish default --dry-run" ] do
-                            scene.Refuses($"migrate {command}", "key \"a\" has a different value in etcd")
+                            fixture.ExpectRefused($"migrate {command}", "key \"a\" has a different value in etcd")
 
-                        Expect.equal (revisionOf scene.Ours) 2L "nothing was applied"
-                        scene.Must "migrate start default --once --restart" |> ignore
+                        Expect.equal (revisionOf fixture.Target) 2L "nothing was applied"
+                        fixture.RunOk "migrate start default --once --restart" |> ignore
 
                         for _ in 1..2 do
-                            Expect.equal (scene.Must "migrate finish default") "revision 3\n" "it can be repeated"
+                            Expect.equal (fixture.RunOk "migrate finish default") "revision 3\n" "it can be repeated"
 
-                        scene.Refuses("migrate start default --restart", "was finished at revision 3")
-                        expectCopy scene.Ours scene.Etcd
-                        scene.From <- $"127.0.0.1:{otherPorts.Clients}"
-                        Expect.equal (scene.Run "migrate start default").ExitCode 4 "no etcd answers")
+                        fixture.ExpectRefused("migrate start default --restart", "was finished at revision 3")
+                        expectCopy fixture.Target fixture.Etcd
+                        fixture.SourceAddress <- $"127.0.0.1:{otherPorts.Clients}"
+                        Expect.equal (fixture.Run "migrate start default").ExitCode 4 "no etcd answers")
             }))
 
 let private busy =
-    test "the switch is refused while clients write to etcd, or else their writes are reported" 1 (fun scene ->
+    test "the switch is refused while clients write to etcd, or else their writes are reported" 1 (fun fixture ->
         task {
-            scene.Must "migrate start default --once" |> ignore
-            use writer = new Writer(scene.Etcd, 100)
-            let result = scene.Run "migrate finish default"
+            fixture.RunOk "migrate start default --once" |> ignore
+            use writer = new Writer(fixture.Etcd, 100)
+            let result = fixture.Run "migrate finish default"
             writer.Stop()
 
             if result.ExitCode = 1 then
                 Expect.stringContains result.Error "clients are still writing to etcd" "the reason"
-                expectReadOnly scene.Ours
-                scene.Must "migrate finish default" |> ignore
-                expectCopy scene.Ours scene.Etcd
+                expectReadOnly fixture.Target
+                fixture.RunOk "migrate finish default" |> ignore
+                expectCopy fixture.Target fixture.Etcd
             else
                 printfn "the writer has paused while the command looked"
-                put scene.Etcd "late" "" |> ignore
-                scene.Refuses("migrate finish default --dry-run", "lacks later changes of etcd")
+                put fixture.Etcd "late" "" |> ignore
+                fixture.ExpectRefused("migrate finish default --dry-run", "lacks later changes of etcd")
         })
 
 let private promotion =
-    test "a new leader site keeps an unfinished import read-only, and imports again with etcd's revisions" 1 (fun scene ->
+    test "a new leader site keeps an unfinished import read-only, and imports again with etcd's revisions" 1 (fun fixture ->
         task {
-            fill scene.Etcd "key/" 300
-            scene.Must "migrate start default --once" |> ignore
-            scene.Site <- [ scene.Sites.Follower ]
-            scene.Must "site promote" |> ignore
-            expectReadOnly scene.Follower
-            put scene.Etcd "its revision is taken in the table" "" |> ignore
-            scene.Refuses("migrate finish default", "no longer match the source")
+            fill fixture.Etcd "key/" 300
+            fixture.RunOk "migrate start default --once" |> ignore
+            fixture.Site <- [ fixture.Sites.Follower ]
+            fixture.RunOk "site promote" |> ignore
+            expectReadOnly fixture.Follower
+            put fixture.Etcd "its revision is taken in the table" "" |> ignore
+            fixture.ExpectRefused("migrate finish default", "no longer match the source")
 
             // With the whole history, and with a snapshot.
             for history in [ 100; 1 ] do
-                scene.Must $"migrate start default --once --restart --history {history}" |> ignore
-                expectCopy scene.Follower scene.Etcd
+                fixture.RunOk $"migrate start default --once --restart --history {history}" |> ignore
+                expectCopy fixture.Follower fixture.Etcd
 
-            scene.Must "migrate finish default" |> ignore
-            let next = revisionOf scene.Etcd + 1L
-            Expect.equal (put scene.Follower "new" "") next "the next revision"
+            fixture.RunOk "migrate finish default" |> ignore
+            let next = revisionOf fixture.Etcd + 1L
+            Expect.equal (put fixture.Follower "new" "") next "the next revision"
 
-            do! waitFor scene.Ours (text "new") "the new key" (fun found -> found.Count = 1L)
+            do! waitFor fixture.Target (text "new") "the new key" (fun response -> response.Count = 1L)
         })
 
 let private lostEtcd =
-    test "a backup of an unfinished import is restored as a table that accepts writes, after a history break" 1 (fun scene ->
+    test "a backup of an unfinished import is restored as a table that accepts writes, after a history break" 1 (fun fixture ->
         task {
-            use scratch = new Scratch()
-            fill scene.Etcd "key/" 300
-            scene.Must "migrate start default --once --history 1" |> ignore
-            scene.Must $"backup create {scratch.Path} --tables default" |> ignore
-            scene.Must $"backup restore {scratch.Path} --tables default --replace --yes" |> ignore
-            Expect.isGreaterThan (put scene.Ours "key/000001" "") 1_000_000_000L "no revision of etcd gets a second meaning"
-            Expect.equal (scene.Ours.Kv.Range(RangeRequest(Key = zero, RangeEnd = zero), options ()).Count) 300L "the keys"
+            use scratch = new TempDirectory()
+            fill fixture.Etcd "key/" 300
+            fixture.RunOk "migrate start default --once --history 1" |> ignore
+            fixture.RunOk $"backup create {scratch.Path} --tables default" |> ignore
+            fixture.RunOk $"backup restore {scratch.Path} --tables default --replace --yes" |> ignore
+            Expect.isGreaterThan (put fixture.Target "key/000001" "") 1_000_000_000L "no revision of etcd gets a second meaning"
+            Expect.equal (fixture.Target.Kv.Range(RangeRequest(Key = zero, RangeEnd = zero), options ()).Count) 300L "the keys"
         })
 
 let private security =
@@ -496,13 +500,13 @@ let private security =
         task {
             Machine.needsCommand "users of etcd" "etcdctl"
             use ports = Ports.Take()
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let issued = IssuedCertificates scratch.Path
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             issued.Issue("ca", "etcd", [ "127.0.0.1" ])
             issued.Issue("ca", "client", [])
             let plain, secure = $"http://127.0.0.1:{ports.Clients}", $"https://127.0.0.1:{ports.Rest}"
-            let file = scratch.Sub
+            let file = scratch.PathOf
 
             let tls =
                 [ $"--listen-client-urls={plain},{secure}"
@@ -513,15 +517,15 @@ let private security =
                   $"""--trusted-ca-file={file "ca.crt"}""" ]
 
             do!
-                withScene 1 ports tls (fun scene ->
+                withFixture 1 ports tls (fun fixture ->
                     task {
                         let etcdctl (line: string) =
-                            Machine.must
+                            Machine.runOrFail
                                 "etcdctl"
                                 [ $"--endpoints={plain}"; "--command-timeout=2m"; "--dial-timeout=2m"; yield! line.Split ' ' ]
                             |> ignore
 
-                        putLeased scene.Etcd "a" (grant scene.Etcd 3000L)
+                        putLeased fixture.Etcd "a" (grant fixture.Etcd 3000L)
 
                         [ "user add root:secret"
                           "user grant-role root root"
@@ -532,27 +536,27 @@ let private security =
                           "auth enable" ]
                         |> List.iter etcdctl
 
-                        scene.From <- secure
+                        fixture.SourceAddress <- secure
                         let trusting = $"""--from-cacert {file "ca.crt"}"""
                         let certified = $"""{trusting} --from-cert {file "client.crt"} --from-key {file "client.key"}"""
                         let login = $"""{certified} --from-user reader --from-password-file {file "password"}"""
-                        Expect.equal (scene.Run $"migrate start default {trusting}").ExitCode 4 "without a certificate"
-                        scene.Refuses($"migrate start default {certified}", "--from-user")
+                        Expect.equal (fixture.Run $"migrate start default {trusting}").ExitCode 4 "without a certificate"
+                        fixture.ExpectRefused($"migrate start default {certified}", "--from-user")
                         File.WriteAllText(file "password", "wrong\n")
-                        scene.Refuses($"migrate start default {login}", "invalid user ID or password")
+                        fixture.ExpectRefused($"migrate start default {login}", "invalid user ID or password")
                         File.WriteAllText(file "password", "word\n")
-                        use import = scene.Start $"migrate start default {login}"
-                        do! says import "following etcd"
+                        use import = fixture.Start $"migrate start default {login}"
+                        do! waitForOutput import "following etcd"
 
                         // A new password ends the user's tokens. The command needs one to ask for the lease.
                         let changed =
                             "echo word | etcdctl --endpoints=$0 --command-timeout=2m --dial-timeout=2m --user=root:secret user passwd reader --interactive=false"
 
-                        Machine.must "sh" [ "-c"; changed; plain ] |> ignore
-                        let lease = scene.Ours.Kv.Range(RangeRequest(Key = text "a"), options ()).Kvs[0].Lease
+                        Machine.runOrFail "sh" [ "-c"; changed; plain ] |> ignore
+                        let lease = fixture.Target.Kv.Range(RangeRequest(Key = text "a"), options ()).Kvs[0].Lease
                         etcdctl $"--user=root:secret put b 1 --lease=%x{lease}"
-                        do! import.Until("the change", fun () -> revisionOf scene.Ours = 3L)
-                        Expect.equal (scene.Must $"migrate finish default {login}") "revision 3\n" "the switch"
+                        do! import.WaitUntil("the change", fun () -> revisionOf fixture.Target = 3L)
+                        Expect.equal (fixture.RunOk $"migrate finish default {login}") "revision 3\n" "the switch"
                     })
         })
 
@@ -560,8 +564,8 @@ let private expiry =
     Sites.test "imported leases do not expire before the switch, and do after it" (fun () ->
         withSites 1 (fun sites ->
             task {
-                use regatta = new RegattaClient(Patient.options $"127.0.0.1:{sites.Leader.Head.Clients}")
-                use ours = new EtcdClient(sites.Leader.Head.Etcd)
+                use regatta = new RegattaClient(LongTimeouts.options $"127.0.0.1:{sites.Leader.Head.Clients}")
+                use target = new EtcdClient(sites.Leader.Head.Etcd)
                 let none = CancellationToken.None
 
                 let leased key (revision: int64) =
@@ -590,7 +594,7 @@ let private expiry =
                 let! _ = regatta.Kv.PutAsync(tick, none)
                 let read = Regatta.Protocol.V1.RangeRequest(Table = tick.Table, Key = tick.Key)
                 do! until "the longer lease to end" (fun () -> regatta.Kv.RangeAsync(read, none).Result.Count = 0L)
-                let count () = ours.Kv.Range(RangeRequest(Key = zero, RangeEnd = zero), options ()).Count
+                let count () = target.Kv.Range(RangeRequest(Key = zero, RangeEnd = zero), options ()).Count
                 Expect.equal (count ()) 2L "both keys are there"
 
                 let finish =
@@ -602,7 +606,7 @@ let private expiry =
 
 let private longKeys =
     Sites.test "keys of 1.5 MB get the same answers as at etcd, and count as many watches" (fun () ->
-        sideBySide FollowerSite (fun etcd ours ->
+        sideBySide FollowerSite (fun etcd target ->
             task {
                 let answers (client: EtcdClient) =
                     use watcher = new Watcher(client, 1L)
@@ -618,11 +622,11 @@ let private longKeys =
                     revoke client lease
                     deletePrefix client "k"
                     let before = client.Kv.Range(range, options ()).Kvs
-                    let tooLong = refusal (fun () -> put client (String('k', 1536 * 1024 + 1)) "")
+                    let tooLong = catchRefusal (fun () -> put client (String('k', 1536 * 1024 + 1)) "")
                     [ yield! Seq.cast<obj> now; yield! Seq.cast<obj> before; yield! Seq.cast<obj>(watcher.Until 7L); tooLong :> obj ]
 
-                expectSame (answers ours) (answers etcd) "the answers"
-                use stream = ours.Watch.Watch(options ())
+                expectSame (answers target) (answers etcd) "the answers"
+                use stream = target.Watch.Watch(options ())
                 let mutable opened = 0
 
                 while opened = 0 || not stream.ResponseStream.Current.Canceled do

@@ -20,14 +20,14 @@ let private binary = "kube-apiserver"
 let private configMaps = "/api/v1/namespaces/default/configmaps"
 
 /// An apiserver, and a client of it.
-type private ApiServer(scratch: Scratch, name: string, port: int, etcd: string list) =
-    let directory = scratch.Sub name
+type private ApiServer(scratch: TempDirectory, name: string, port: int, etcd: string list) =
+    let directory = scratch.PathOf name
     let file part = Path.Combine(directory, part)
 
     let start =
-        Machine.must "mkdir" [ directory ] |> ignore
+        Machine.runOrFail "mkdir" [ directory ] |> ignore
         File.WriteAllText(file "tokens.csv", "secret,admin,1,system:masters\n")
-        Machine.must "openssl" [ "genrsa"; "-out"; file "key"; "2048" ] |> ignore
+        Machine.runOrFail "openssl" [ "genrsa"; "-out"; file "key"; "2048" ] |> ignore
         let stores = String.concat "," etcd
 
         let arguments =
@@ -47,8 +47,10 @@ type private ApiServer(scratch: Scratch, name: string, port: int, etcd: string l
         ProcessStartInfo(binary, arguments, RedirectStandardError = true, RedirectStandardOutput = true)
 
     let server = nonNull (Process.Start start)
-    let trusting = new HttpClientHandler(ServerCertificateCustomValidationCallback = fun _ _ _ _ -> true)
-    let client = new HttpClient(trusting, BaseAddress = Uri $"https://127.0.0.1:{port}", Timeout = TimeSpan.FromSeconds 30.)
+    let insecureHandler = new HttpClientHandler(ServerCertificateCustomValidationCallback = fun _ _ _ _ -> true)
+
+    let client =
+        new HttpClient(insecureHandler, BaseAddress = Uri $"https://127.0.0.1:{port}", Timeout = TimeSpan.FromSeconds 30.)
 
     do
         server.BeginErrorReadLine()
@@ -56,7 +58,7 @@ type private ApiServer(scratch: Scratch, name: string, port: int, etcd: string l
         client.DefaultRequestHeaders.Authorization <- AuthenticationHeaderValue("Bearer", "secret")
 
     /// Repeats the request until it is answered; what has failed in between may have been done.
-    member _.Ask(method: HttpMethod, path: string, body: string) =
+    member _.Send(method: HttpMethod, path: string, body: string) =
         task {
             let mutable answer = None
 
@@ -92,7 +94,7 @@ let private object (name: string) count revision =
 
 let private create (server: ApiServer) name =
     task {
-        let! code, text = server.Ask(HttpMethod.Post, configMaps, object name 0 "")
+        let! code, text = server.Send(HttpMethod.Post, configMaps, object name 0 "")
         Expect.isTrue (code = HttpStatusCode.Created || code = HttpStatusCode.Conflict) text
     }
 
@@ -102,47 +104,47 @@ let private count (server: ApiServer) =
         let mutable isDone = false
 
         while not isDone do
-            let! _, text = server.Ask(HttpMethod.Get, $"{configMaps}/counter", "")
-            use found = JsonDocument.Parse text
-            let revision = found.RootElement.GetProperty("metadata").GetProperty("resourceVersion").GetString()
-            let before = found.RootElement.GetProperty("data").GetProperty("count").GetString() |> nonNull |> int
-            let! code, _ = server.Ask(HttpMethod.Put, $"{configMaps}/counter", object "counter" (before + 1) revision)
+            let! _, text = server.Send(HttpMethod.Get, $"{configMaps}/counter", "")
+            use document = JsonDocument.Parse text
+            let revision = document.RootElement.GetProperty("metadata").GetProperty("resourceVersion").GetString()
+            let before = document.RootElement.GetProperty("data").GetProperty("count").GetString() |> nonNull |> int
+            let! code, _ = server.Send(HttpMethod.Put, $"{configMaps}/counter", object "counter" (before + 1) revision)
             isDone <- code = HttpStatusCode.OK
     }
 
 let private list (query: string) (server: ApiServer) =
     task {
-        let! _, text = server.Ask(HttpMethod.Get, configMaps + query, "")
-        use found = JsonDocument.Parse text
+        let! _, text = server.Send(HttpMethod.Get, configMaps + query, "")
+        use document = JsonDocument.Parse text
 
         return
-            [ for item in found.RootElement.GetProperty("items").EnumerateArray() ->
+            [ for item in document.RootElement.GetProperty("items").EnumerateArray() ->
                   item.GetProperty("metadata").GetProperty("name").GetString() |> nonNull ]
             |> List.sort
     }
 
 let private etcdOf (ports: Ports) = $"http://127.0.0.1:{ports.Etcd}"
 
-let private ready (server: ApiServer) =
+let private waitUntilReady (server: ApiServer) =
     task {
         let mutable isReady = false
 
         while not isReady do
-            let! code, _ = server.Ask(HttpMethod.Get, "/readyz", "")
+            let! code, _ = server.Send(HttpMethod.Get, "/readyz", "")
             isReady <- code = HttpStatusCode.OK
     }
 
 /// Waits until the apiserver's cache lists these objects, and expects that the table has the same.
 let private expectCached (expected: string list) (server: ApiServer) (node: Ports) =
     task {
-        let since = Stopwatch.StartNew()
+        let stopwatch = Stopwatch.StartNew()
         let mutable cached = []
 
         while cached <> expected do
-            if since.Elapsed > TimeSpan.FromMinutes 2. then failtest $"the cache lists %A{cached}, not %A{expected}"
+            if stopwatch.Elapsed > TimeSpan.FromMinutes 2. then failtest $"the cache lists %A{cached}, not %A{expected}"
             do! Task.Delay 100
-            let! found = list "?resourceVersion=0" server
-            cached <- found
+            let! actual = list "?resourceVersion=0" server
+            cached <- actual
 
         use client = new Client(node.Clients, Launch.table)
         let! table = client.Dump()
@@ -161,21 +163,21 @@ let private recovers =
 
         withProcesses (1, 1) [] (fun sites ->
             task {
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 use ports = Ports.Take()
                 use link = new Relay()
-                link.LeadTo(Some sites.Leader.Head.Etcd)
+                link.ForwardTo(Some sites.Leader.Head.Etcd)
                 use server = new ApiServer(scratch, "one", ports.Clients, [ link.Address ])
 
                 let regatta arguments =
-                    Machine.must Build.regatta [ yield! arguments; "--endpoints"; $"127.0.0.1:{sites.Follower.Clients}" ] |> ignore
+                    Machine.runOrFail Build.regatta [ yield! arguments; "--endpoints"; $"127.0.0.1:{sites.Follower.Clients}" ] |> ignore
 
-                do! ready server
+                do! waitUntilReady server
                 do! create server "kept"
                 use leader = new Client(sites.Leader.Head.Clients, Launch.table)
                 use follower = new Client(sites.Follower.Clients, Launch.table)
                 let! revision = leader.Put("mark", "")
-                do! follower.Await revision
+                do! follower.WaitForRevision revision
                 do! sites.Nodes[1].Process.Kill()
 
                 for number in 1..9 do
@@ -185,14 +187,14 @@ let private recovers =
                 do! sites.Nodes[0].Process.Kill()
                 do! sites.Restart 1
                 regatta [ "site"; "promote"; "--force"; "--yes" ]
-                link.LeadTo(Some sites.Follower.Etcd)
+                link.ForwardTo(Some sites.Follower.Etcd)
                 do! create server "promoted"
                 do! expectCached [ "kept"; "promoted" ] server sites.Follower
 
-                regatta [ "backup"; "create"; scratch.Sub "backups" ]
+                regatta [ "backup"; "create"; scratch.PathOf "backups" ]
                 do! create server "replaced"
                 do! expectCached [ "kept"; "promoted"; "replaced" ] server sites.Follower
-                regatta [ "backup"; "restore"; "--replace"; "--yes"; scratch.Sub "backups" ]
+                regatta [ "backup"; "restore"; "--replace"; "--yes"; scratch.PathOf "backups" ]
                 do! create server "restored"
                 do! expectCached [ "kept"; "promoted"; "restored" ] server sites.Follower
             }))
@@ -203,19 +205,19 @@ let private shares =
 
         (withProcesses (3, 1) [] (fun sites ->
             task {
-                use scratch = new Scratch()
+                use scratch = new TempDirectory()
                 use ports = Ports.Take()
-                use one = new ApiServer(scratch, "one", ports.Clients, List.map etcdOf sites.Leader)
+                use firstServer = new ApiServer(scratch, "one", ports.Clients, List.map etcdOf sites.Leader)
                 use two = new ApiServer(scratch, "two", ports.Rest, [ etcdOf sites.Follower ])
 
-                do! ready one
-                do! ready two
+                do! waitUntilReady firstServer
+                do! waitUntilReady two
 
-                do! create one "counter"
+                do! create firstServer "counter"
                 let objects, updates = Scale.pick 30 1_000, Scale.pick 10 300
 
                 let writing =
-                    [ for name, server in [ "one", one; "two", two ] ->
+                    [ for name, server in [ "one", firstServer; "two", two ] ->
                           task {
                               for number in 1..objects do
                                   do! create server $"{name}-{number}"
@@ -231,7 +233,7 @@ let private shares =
                 // Without faults: an update that was lost on the way is repeated, and might count twice.
                 do!
                     Task.WhenAll
-                        [ for server in [ one; two ] ->
+                        [ for server in [ firstServer; two ] ->
                               task {
                                   for _ in 1..updates do
                                       do! count server
@@ -245,10 +247,10 @@ let private shares =
                                  for number in 1..objects -> $"{name}-{number}" ]
                     )
 
-                for server in [ one; two ] do
-                    let! found = list "" server
-                    Expect.equal (found |> List.except [ "kube-root-ca.crt" ]) expected "all objects"
-                    let! _, text = server.Ask(HttpMethod.Get, $"{configMaps}/counter", "")
+                for server in [ firstServer; two ] do
+                    let! actual = list "" server
+                    Expect.equal (actual |> List.except [ "kube-root-ca.crt" ]) expected "all objects"
+                    let! _, text = server.Send(HttpMethod.Get, $"{configMaps}/counter", "")
                     Expect.stringContains text $"\"count\":\"{2 * updates}\"" "every update counts once"
             }))
             .GetAwaiter()
@@ -258,18 +260,18 @@ let private shares =
 let private tokenOf (server: ApiServer) (audience: string) =
     task {
         let accounts = "/api/v1/namespaces/default/serviceaccounts"
-        let! _ = server.Ask(HttpMethod.Post, accounts, """{"metadata":{"name":"shop"}}""")
-        let! code, text = server.Ask(HttpMethod.Post, $"{accounts}/shop/token", $$$"""{"spec":{"audiences":["{{{audience}}}"]}}""")
+        let! _ = server.Send(HttpMethod.Post, accounts, """{"metadata":{"name":"shop"}}""")
+        let! code, text = server.Send(HttpMethod.Post, $"{accounts}/shop/token", $$$"""{"spec":{"audiences":["{{{audience}}}"]}}""")
         Expect.equal code HttpStatusCode.Created text
         use reply = JsonDocument.Parse text
         return nonNull (reply.RootElement.GetProperty("status").GetProperty("token").GetString())
     }
 
 let private signsIn =
-    drill "service accounts of two clusters with the same issuer URL sign in, each under its own name" (fun fleet ->
+    onRealNodes "service accounts of two clusters with the same issuer URL sign in, each under its own name" (fun fleet ->
         task {
             Machine.needsCommand "Kubernetes" binary
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
             let! store = fleet.Leader()
             use east = new ApiServer(scratch, "east", ports.Clients, [ etcdOf store.Ports ])
@@ -277,9 +279,9 @@ let private signsIn =
             let settings = ResizeArray()
 
             for name, server in [ "east", east; "west", west ] do
-                do! ready server
-                let! _, keys = server.Ask(HttpMethod.Get, "/openid/v1/jwks", "")
-                let file = scratch.Sub $"{name}.json"
+                do! waitUntilReady server
+                let! _, keys = server.Send(HttpMethod.Get, "/openid/v1/jwks", "")
+                let file = scratch.PathOf $"{name}.json"
                 File.WriteAllText(file, keys)
                 settings.Add $"{name}.issuer=https://kubernetes.default.svc,{name}.client-id=regatta"
                 settings.Add $"{name}.keys-file={file},{name}.groups-claim=/kubernetes.io/namespace"
@@ -297,8 +299,8 @@ let private signsIn =
                   west, "regatta", "kv put k v", $"'oidc.west:{account}' may not"
                   east, "https://kubernetes.default.svc", "kv put k v", "other than east.client-id" ] do
                 let! token = tokenOf server audience
-                File.WriteAllText(scratch.Sub "token", token)
-                let! outcome = node.Run $"""{line} --token-file {scratch.Sub "token"}"""
+                File.WriteAllText(scratch.PathOf "token", token)
+                let! outcome = node.Run $"""{line} --token-file {scratch.PathOf "token"}"""
                 Expect.stringContains (outcome.Output + outcome.Errors) expected line
         })
 

@@ -17,8 +17,8 @@ open Regatta.EndToEnd.Tests.Etcd.Site
 let rec private exists (clients: EtcdClient list) key =
     task {
         try
-            let! found = clients.Head.Kv.RangeAsync(RangeRequest(Key = text key), options ()).ResponseAsync
-            return found.Count = 1L
+            let! response = clients.Head.Kv.RangeAsync(RangeRequest(Key = text key), options ()).ResponseAsync
+            return response.Count = 1L
         with :? RpcException when not clients.Tail.IsEmpty ->
             return! exists clients.Tail key
     }
@@ -41,31 +41,33 @@ let private expiry =
                               if id <> leader then clients[id - 1] ]
 
                     use stream = others.Head.Lease.LeaseKeepAlive()
-                    let lasted = Stopwatch.StartNew()
+                    let stopwatch = Stopwatch.StartNew()
                     let mutable isKilled = false
 
                     // Three times as long as it would last by itself.
-                    while lasted.Elapsed < TimeSpan.FromSeconds 12. do
+                    while stopwatch.Elapsed < TimeSpan.FromSeconds 12. do
                         do! stream.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = granted.ID))
                         let! _ = stream.ResponseStream.MoveNext CancellationToken.None
-                        Expect.isGreaterThan stream.ResponseStream.Current.TTL 0L $"renewed after {lasted.Elapsed}"
+                        Expect.isGreaterThan stream.ResponseStream.Current.TTL 0L $"renewed after {stopwatch.Elapsed}"
 
-                        if lasted.Elapsed > TimeSpan.FromSeconds 3. && not isKilled then
+                        if stopwatch.Elapsed > TimeSpan.FromSeconds 3. && not isKilled then
                             isKilled <- true
                             do! sites.Nodes[leader - 1].Process.Kill()
 
-                        let! isThere = exists others "session"
-                        Expect.isTrue isThere $"there after {lasted.Elapsed}"
+                        let! keyExists = exists others "session"
+                        Expect.isTrue keyExists $"there after {stopwatch.Elapsed}"
 
                     do! stream.RequestStream.CompleteAsync()
-                    let mutable isThere = true
+                    let mutable keyExists = true
 
-                    while isThere do
-                        let! found = exists others "session"
-                        isThere <- found
+                    while keyExists do
+                        let! stillExists = exists others "session"
+                        keyExists <- stillExists
 
-                    let! left = follower.Lease.LeaseTimeToLiveAsync(LeaseTimeToLiveRequest(ID = granted.ID), options ()).ResponseAsync
-                    Expect.equal left.TTL -1L "the lease is gone with its key, at the follower site, too"
+                    let! timeToLive =
+                        follower.Lease.LeaseTimeToLiveAsync(LeaseTimeToLiveRequest(ID = granted.ID), options ()).ResponseAsync
+
+                    Expect.equal timeToLive.TTL -1L "the lease is gone with its key, at the follower site, too"
 
                     for client in clients do
                         (client :> IDisposable).Dispose()
@@ -80,9 +82,9 @@ let private shared =
                 let endpoint = Regatta.Client.Endpoint("127.0.0.1", sites.Follower.Clients)
                 use client = new Regatta.Client.RegattaClient(Regatta.Client.ClientOptions(Endpoints = [| endpoint |]))
                 use etcd = new EtcdClient(sites.Leader.Head.Etcd)
-                let! held = client.Leases.LockAsync("default", text "door", 60L, CancellationToken.None)
-                let! found = etcd.Kv.RangeAsync(RangeRequest(Key = held.Key), options ()).ResponseAsync
-                Expect.equal [ for pair in found.Kvs -> pair.CreateRevision ] [ held.CreateRevision ] "the fencing number"
+                let! heldLock = client.Leases.LockAsync("default", text "door", 60L, CancellationToken.None)
+                let! response = etcd.Kv.RangeAsync(RangeRequest(Key = heldLock.Key), options ()).ResponseAsync
+                Expect.equal [ for pair in response.Kvs -> pair.CreateRevision ] [ heldLock.CreateRevision ] "the fencing number"
                 let! lease = etcd.Lease.LeaseGrantAsync(LeaseGrantRequest(TTL = 60L), options ()).ResponseAsync
                 let waiting = etcd.Lock.LockAsync(LockRequest(Name = text "door", Lease = lease.ID), options ()).ResponseAsync
                 let mutable queued = 1L
@@ -92,13 +94,13 @@ let private shared =
                     queued <- now.Count
 
                 Expect.isFalse waiting.IsCompleted "the other one has it"
-                do! held.DisposeAsync()
+                do! heldLock.DisposeAsync()
                 let! _ = waiting
                 let next = client.Leases.LockAsync("default", text "door", 60L, CancellationToken.None)
                 let! _ = etcd.Lease.LeaseRevokeAsync(LeaseRevokeRequest(ID = lease.ID), options ()).ResponseAsync
-                let! held = next
-                Expect.isGreaterThan held.CreateRevision found.Kvs[0].CreateRevision "later holders have a higher number"
-                do! held.DisposeAsync()
+                let! heldLock = next
+                Expect.isGreaterThan heldLock.CreateRevision response.Kvs[0].CreateRevision "later holders have a higher number"
+                do! heldLock.DisposeAsync()
             }))
             .GetAwaiter()
             .GetResult())
@@ -109,8 +111,8 @@ let grant (client: EtcdClient) (count: int) (ttl: int -> int64) =
         let granted = ResizeArray()
 
         for batch in List.chunkBySize 100 [ 1..count ] do
-            let ask number = client.Lease.LeaseGrantAsync(LeaseGrantRequest(TTL = ttl number), options ()).ResponseAsync
-            let! replies = Task.WhenAll(List.map ask batch)
+            let grantLease number = client.Lease.LeaseGrantAsync(LeaseGrantRequest(TTL = ttl number), options ()).ResponseAsync
+            let! replies = Task.WhenAll(List.map grantLease batch)
             granted.AddRange [ for reply in replies -> reply.ID, reply.TTL ]
 
         return List.ofSeq granted
@@ -130,18 +132,18 @@ let private order =
         })
 
 /// Renews leases of 5 s as etcd's Go client does: on one stream, each after a third of its time, and at the next node after an error.
-let private keepAlive (clients: EtcdClient list) (leases: ConcurrentDictionary<int64, TimeSpan>) (ending: CancellationToken) =
+let private keepAlive (clients: EtcdClient list) (leases: ConcurrentDictionary<int64, TimeSpan>) (cancellation: CancellationToken) =
     task {
         let clock, lost = Stopwatch.StartNew(), ConcurrentDictionary<int64, TimeSpan>()
         let mutable streams = 0
 
-        while not ending.IsCancellationRequested && lost.IsEmpty do
-            use stream = clients[streams % clients.Length].Lease.LeaseKeepAlive(cancellationToken = ending)
+        while not cancellation.IsCancellationRequested && lost.IsEmpty do
+            use stream = clients[streams % clients.Length].Lease.LeaseKeepAlive(cancellationToken = cancellation)
             streams <- streams + 1
 
             let receiving =
                 task {
-                    while! stream.ResponseStream.MoveNext ending do
+                    while! stream.ResponseStream.MoveNext cancellation do
                         let answer = stream.ResponseStream.Current
                         if answer.TTL <= 0L then lost.TryAdd(answer.ID, clock.Elapsed) |> ignore
                         leases[answer.ID] <- clock.Elapsed + TimeSpan.FromSeconds(float answer.TTL / 3.)
@@ -170,12 +172,12 @@ let private distant =
                 let random = Random Seed.current
                 let clients = [ for ports in sites.Followers -> new EtcdClient(ports.Etcd) ]
                 let leases = ConcurrentDictionary<int64, TimeSpan>()
-                use ending = new CancellationTokenSource()
+                use cancellation = new CancellationTokenSource()
                 // New nodes are slow until their code is compiled, and this lease is never late.
                 let! first = grant clients.Head 1 (fun _ -> 3600L)
                 leases[fst first.Head] <- TimeSpan.Zero
                 sites.SetRoundTrip(TimeSpan.FromMilliseconds 200.)
-                let renewing = keepAlive clients leases ending.Token
+                let renewing = keepAlive clients leases cancellation.Token
 
                 for _ in 1..50 do
                     let! granted = grant clients.Head 100 (fun _ -> 5L)
@@ -183,10 +185,10 @@ let private distant =
                     for id, _ in granted do
                         leases[id] <- TimeSpan.Zero
 
-                let lasted = Stopwatch.StartNew()
+                let stopwatch = Stopwatch.StartNew()
                 let killed = ResizeArray()
 
-                while lasted.Elapsed < TimeSpan.FromMinutes 10. && not renewing.IsCompleted do
+                while stopwatch.Elapsed < TimeSpan.FromMinutes 10. && not renewing.IsCompleted do
                     killed.Add(random.Next sites.Nodes.Length)
                     do! sites.Restart(Seq.last killed)
                     // Longer than a lease lasts, so that each fault could end one.
@@ -194,11 +196,11 @@ let private distant =
                     ()
 
                 printfn $"""killed the nodes {String.Join(" ", killed)} (0 to 2: the leader site), seed {Seed.current}"""
-                use near = new EtcdClient(sites.Leader.Head.Etcd)
-                let! listed = near.Lease.LeaseLeasesAsync(LeaseLeasesRequest(), options ()).ResponseAsync
-                ending.Cancel()
+                use leaderClient = new EtcdClient(sites.Leader.Head.Etcd)
+                let! listing = leaderClient.Lease.LeaseLeasesAsync(LeaseLeasesRequest(), options ()).ResponseAsync
+                cancellation.Cancel()
                 let! streams = renewing
-                Expect.equal listed.Leases.Count leases.Count $"leases at the leader site, after {streams} streams"
+                Expect.equal listing.Leases.Count leases.Count $"leases at the leader site, after {streams} streams"
 
                 for client in clients do
                     (client :> IDisposable).Dispose()

@@ -16,25 +16,25 @@ open Regatta.Testing.Nodes
 open Regatta.EndToEnd.Tests.Etcd.Servers
 open Regatta.EndToEnd.Tests.Etcd.Site
 
-let private guarded = "guarded/"
-let private patience () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 20.))
+let private guardedPrefix = "guarded/"
+let private callOptions () = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 20.))
 
 let private hasExpired (error: RpcException) =
     List.contains error.Status.Detail [ "etcdserver: requested lease not found"; "mutex: session is expired" ]
 
 /// Waits for a lock, and writes as its holder until it no longer is, or has enough. Then it gives the lock back, or forgets it.
-let private hold (client: EtcdClient) (random: Random) (number: int) (name: string) (accepted: ConcurrentBag<int64 * string>) =
+let private holdLock (client: EtcdClient) (random: Random) (number: int) (name: string) (accepted: ConcurrentBag<int64 * string>) =
     task {
-        let! lease = client.Lease.LeaseGrantAsync(LeaseGrantRequest(TTL = 2L), patience ()).ResponseAsync
-        let! lock = client.Lock.LockAsync(LockRequest(Name = text name, Lease = lease.ID), patience ()).ResponseAsync
-        let! found = client.Kv.RangeAsync(RangeRequest(Key = lock.Key), patience ()).ResponseAsync
+        let! lease = client.Lease.LeaseGrantAsync(LeaseGrantRequest(TTL = 2L), callOptions ()).ResponseAsync
+        let! lock = client.Lock.LockAsync(LockRequest(Name = text name, Lease = lease.ID), callOptions ()).ResponseAsync
+        let! response = client.Kv.RangeAsync(RangeRequest(Key = lock.Key), callOptions ()).ResponseAsync
 
-        match Seq.tryHead found.Kvs with
+        match Seq.tryHead response.Kvs with
         | None -> ()
         | Some key ->
             let value = $"{key.CreateRevision} {number}"
             let request = TxnRequest()
-            request.Success.Add(RequestOp(RequestPut = PutRequest(Key = text (guarded + name), Value = text value)))
+            request.Success.Add(RequestOp(RequestPut = PutRequest(Key = text (guardedPrefix + name), Value = text value)))
 
             request.Compare.Add(
                 Compare(
@@ -45,45 +45,45 @@ let private hold (client: EtcdClient) (random: Random) (number: int) (name: stri
                 )
             )
 
-            let mutable left = random.Next(1, 5)
+            let mutable remaining = random.Next(1, 5)
 
-            while left > 0 do
-                let! answer = client.Kv.TxnAsync(request, patience ()).ResponseAsync
-                left <- if answer.Succeeded then left - 1 else 0
+            while remaining > 0 do
+                let! answer = client.Kv.TxnAsync(request, callOptions ()).ResponseAsync
+                remaining <- if answer.Succeeded then remaining - 1 else 0
                 if answer.Succeeded then accepted.Add(answer.Header.Revision, value)
 
             if random.Next 4 > 0 then
-                let! _ = client.Lock.UnlockAsync(UnlockRequest(Key = lock.Key), patience ()).ResponseAsync
+                let! _ = client.Lock.UnlockAsync(UnlockRequest(Key = lock.Key), callOptions ()).ResponseAsync
                 ()
     }
 
 /// All values that the guarded keys have had, by revision.
 let private history (client: EtcdClient) =
     task {
-        let! _ = client.Kv.PutAsync(PutRequest(Key = text (guarded + "end")), options ()).ResponseAsync
+        let! _ = client.Kv.PutAsync(PutRequest(Key = text (guardedPrefix + "end")), options ()).ResponseAsync
         use watch = client.Watch.Watch()
-        let create = WatchCreateRequest(Key = text guarded, RangeEnd = text "guarded0", StartRevision = 2L)
+        let create = WatchCreateRequest(Key = text guardedPrefix, RangeEnd = text "guarded0", StartRevision = 2L)
         do! watch.RequestStream.WriteAsync(WatchRequest(CreateRequest = create))
-        let found = SortedDictionary<int64, string * string>()
-        let mutable goesOn = true
+        let values = SortedDictionary<int64, string * string>()
+        let mutable isRunning = true
 
-        while goesOn do
-            let! isThere = watch.ResponseStream.MoveNext CancellationToken.None
-            Expect.isTrue isThere "the watch goes on"
+        while isRunning do
+            let! hasNext = watch.ResponseStream.MoveNext CancellationToken.None
+            Expect.isTrue hasNext "the watch goes on"
 
             for event in watch.ResponseStream.Current.Events do
                 let name = event.Kv.Key.ToStringUtf8()
 
-                if name = guarded + "end" then
-                    goesOn <- false
+                if name = guardedPrefix + "end" then
+                    isRunning <- false
                 else
-                    found.Add(event.Kv.ModRevision, (name, event.Kv.Value.ToStringUtf8()))
+                    values.Add(event.Kv.ModRevision, (name, event.Kv.Value.ToStringUtf8()))
 
-        return found
+        return values
     }
 
 /// One fault; it is over when the task ends. True: the leader site has changed.
-let private disturb (sites: Sites) (clocks: NodeClocks) (random: Random) =
+let private injectFault (sites: Sites) (clocks: NodeClocks) (random: Random) =
     task {
         let index = random.Next sites.Nodes.Length
 
@@ -113,7 +113,7 @@ let private disturb (sites: Sites) (clocks: NodeClocks) (random: Random) =
 
 let private fencing =
     testCase "no two holders of a lock write with the same fencing number, and none after a later holder" (fun () ->
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let clocks = NodeClocks scratch
         let holders, seconds = Scale.pick 20 200, Scale.pick 10 600
 
@@ -131,9 +131,15 @@ let private fencing =
 
                               while not (isOver ()) do
                                   try
-                                      do! hold clients[random.Next clients.Length] random number $"lock-{number % (holders / 5)}" accepted
+                                      do!
+                                          holdLock
+                                              clients[random.Next clients.Length]
+                                              random
+                                              number
+                                              $"lock-{number % (holders / 5)}"
+                                              accepted
                                   with
-                                  | :? RpcException as error when isLoss error -> ()
+                                  | :? RpcException as error when isNodeLossError error -> ()
                                   // The lease ended while the holder waited.
                                   | :? RpcException as error when hasExpired error -> ()
                           } ]
@@ -143,7 +149,7 @@ let private fencing =
                 let mutable changes = 0
 
                 while not (isOver ()) do
-                    let! hasChanged = disturb sites clocks random
+                    let! hasChanged = injectFault sites clocks random
                     if hasChanged then changes <- changes + 1
 
                 let! _ = Task.WhenAll holding

@@ -18,10 +18,10 @@ open Regatta.EndToEnd.Tests.Etcd.Site
 
 /// All keys of the test are in this range, so every revision of the table has an event there.
 let private first, private last = text "/registry/", text "/registry0"
-let private ending = text "/registry/end"
+let private endKey = text "/registry/end"
 
 /// What all watches and lists have shown.
-type private Seen() =
+type private Observations() =
     member val Events = ConcurrentDictionary<int64, Event list>()
 
     /// The revision of each list, and the mod revisions of its objects in the order of their keys.
@@ -30,9 +30,9 @@ type private Seen() =
     member val Acknowledged = ConcurrentBag<int64 * ByteString>()
 
 /// All pages of one revision, which it returns.
-let private list (client: EtcdClient) (seen: Seen) (limit: int64) =
+let private list (client: EtcdClient) (observations: Observations) (limit: int64) =
     task {
-        let found = List<int64>()
+        let modRevisions = List<int64>()
         let mutable revision, count = 0L, 0L
         let mutable next = Some first
 
@@ -44,17 +44,17 @@ let private list (client: EtcdClient) (seen: Seen) (limit: int64) =
                 revision <- page.Header.Revision
                 count <- page.Count
 
-            found.AddRange(page.Kvs |> Seq.map _.ModRevision)
+            modRevisions.AddRange(page.Kvs |> Seq.map _.ModRevision)
 
             next <- if page.More then Some(ByteString.CopyFrom [| yield! page.Kvs[page.Kvs.Count - 1].Key; 0uy |]) else None
 
-        Expect.equal (int64 found.Count) count $"the pages at revision {revision} have as many objects as the first one said"
-        seen.Lists.Add(revision, List.ofSeq found)
+        Expect.equal (int64 modRevisions.Count) count $"the pages at revision {revision} have as many objects as the first one said"
+        observations.Lists.Add(revision, List.ofSeq modRevisions)
         return revision
     }
 
 /// Watches until the last event, from `start` or, if that is 0, from the revision of a list. When a node is lost it goes on at another one.
-let private follow (clients: EtcdClient array) (seen: Seen) (random: Random) limit (start: int64) =
+let private follow (clients: EtcdClient array) (observations: Observations) (random: Random) limit (start: int64) =
     task {
         let mutable reached = start - 1L
         let mutable isOver = false
@@ -64,33 +64,38 @@ let private follow (clients: EtcdClient array) (seen: Seen) (random: Random) lim
 
             try
                 if start = 0L && (reached < 0L || random.Next 4 = 0) then
-                    let! revision = list client seen limit
+                    let! revision = list client observations limit
                     Expect.isGreaterThanOrEqual revision reached "a linearizable list is not older than what was watched"
                     reached <- revision
 
                 use watch = client.Watch.Watch()
                 let create = WatchCreateRequest(Key = first, RangeEnd = last, StartRevision = reached + 1L, PrevKv = true)
                 do! watch.RequestStream.WriteAsync(WatchRequest(CreateRequest = create))
-                let mutable goesOn = true
+                let mutable isRunning = true
 
-                while goesOn do
-                    let! isThere = watch.ResponseStream.MoveNext CancellationToken.None
-                    goesOn <- isThere
+                while isRunning do
+                    let! hasNext = watch.ResponseStream.MoveNext CancellationToken.None
+                    isRunning <- hasNext
 
-                    if isThere then
+                    if hasNext then
                         let answer = watch.ResponseStream.Current
                         Expect.isFalse answer.Canceled $"watching after revision {reached}: {answer.CancelReason}"
 
                         for revision, events in answer.Events |> Seq.groupBy _.Kv.ModRevision do
                             Expect.equal revision (reached + 1L) "no revision is missed or comes twice"
                             let events = List.ofSeq events
-                            Expect.equal events (seen.Events.GetOrAdd(revision, events)) $"all watches see the same at revision {revision}"
+
+                            Expect.equal
+                                events
+                                (observations.Events.GetOrAdd(revision, events))
+                                $"all watches see the same at revision {revision}"
+
                             reached <- revision
 
-                            if events |> List.exists (fun event -> event.Kv.Key = ending) then
+                            if events |> List.exists (fun event -> event.Kv.Key = endKey) then
                                 isOver <- true
-                                goesOn <- false
-            with :? RpcException as error when isLoss error ->
+                                isRunning <- false
+            with :? RpcException as error when isNodeLossError error ->
                 ()
     }
 
@@ -104,7 +109,7 @@ let private compare key revision =
     Compare(Key = key, Target = Compare.Types.CompareTarget.Mod, Result = Compare.Types.CompareResult.Equal, ModRevision = revision)
 
 /// One object at a time is created, counted up or deleted, always by compare.
-let private write (clients: EtcdClient array) (seen: Seen) (random: Random) objects (isOver: unit -> bool) =
+let private write (clients: EtcdClient array) (observations: Observations) (random: Random) objects (isOver: unit -> bool) =
     task {
         let mutable lease = 0L
 
@@ -118,8 +123,8 @@ let private write (clients: EtcdClient array) (seen: Seen) (random: Random) obje
 
                 let isEvent = random.Next 10 = 0
                 let key = text (if isEvent then $"/registry/events/{Guid.NewGuid():N}" else $"/registry/pods/{random.Next objects:D5}")
-                let! found = client.Kv.RangeAsync(RangeRequest(Key = key), options ()).ResponseAsync
-                let present = Seq.tryHead found.Kvs
+                let! response = client.Kv.RangeAsync(RangeRequest(Key = key), options ()).ResponseAsync
+                let present = Seq.tryHead response.Kvs
                 let request = TxnRequest()
                 request.Compare.Add(compare key (present |> Option.map _.ModRevision |> Option.defaultValue 0L))
 
@@ -133,20 +138,20 @@ let private write (clients: EtcdClient array) (seen: Seen) (random: Random) obje
 
                 request.Failure.Add(RequestOp(RequestRange = RangeRequest(Key = key)))
                 let! answer = client.Kv.TxnAsync(request, options ()).ResponseAsync
-                if answer.Succeeded then seen.Acknowledged.Add(answer.Header.Revision, key)
+                if answer.Succeeded then observations.Acknowledged.Add(answer.Header.Revision, key)
             with
-            | :? RpcException as error when isLoss error -> ()
+            | :? RpcException as error when isNodeLossError error -> ()
             | :? RpcException as error when error.Status.Detail = "etcdserver: requested lease not found" -> lease <- 0L
     }
 
 /// Replays the events: each fits the state before it, no update was lost, and the lists show the table as it was.
-let private check (seen: Seen) =
+let private check (observations: Observations) =
     let state = SortedDictionary<string, KeyValue>(StringComparer.Ordinal)
-    let lists = seen.Lists |> Seq.groupBy fst |> dict
-    let final = Seq.max seen.Events.Keys
+    let lists = observations.Lists |> Seq.groupBy fst |> dict
+    let final = Seq.max observations.Events.Keys
 
     for revision in 2L .. final do
-        for event in seen.Events[revision] do
+        for event in observations.Events[revision] do
             let key = event.Kv.Key.ToStringUtf8()
             let before = if state.ContainsKey key then Some state[key] else None
             Expect.equal (Option.ofObj event.PrevKv) before $"the record before revision {revision}"
@@ -156,17 +161,19 @@ let private check (seen: Seen) =
             else
                 let count = counter before
 
-                if event.Kv.Key <> ending then
+                if event.Kv.Key <> endKey then
                     Expect.equal (int (event.Kv.Value.ToStringUtf8())) (count + 1) $"no update of {key} is lost at revision {revision}"
 
                 state[key] <- event.Kv
 
         if lists.ContainsKey revision then
-            for _, found in lists[revision] do
-                Expect.equal found [ for pair in state.Values -> pair.ModRevision ] $"the list at revision {revision}"
+            for _, modRevisions in lists[revision] do
+                Expect.equal modRevisions [ for pair in state.Values -> pair.ModRevision ] $"the list at revision {revision}"
 
-    for revision, key in seen.Acknowledged do
-        Expect.isTrue (seen.Events[revision] |> List.exists (fun event -> event.Kv.Key = key)) $"the write of revision {revision} is there"
+    for revision, key in observations.Acknowledged do
+        Expect.isTrue
+            (observations.Events[revision] |> List.exists (fun event -> event.Kv.Key = key))
+            $"the write of revision {revision} is there"
 
 let private load =
     testCase
@@ -179,16 +186,18 @@ let private load =
                     let connect (ports: Ports) = new EtcdClient(ports.Etcd)
                     let leader = sites.Leader |> List.map connect |> Array.ofList
                     let follower = [| connect sites.Follower |]
-                    let seen = Seen()
+                    let observations = Observations()
                     let random number = Random(Seed.current + number)
                     let clock = Stopwatch.StartNew()
                     let isOver () = clock.Elapsed.TotalSeconds > float time
 
                     let watches =
-                        [ for number in 1..watchers -> follow (if number % 2 = 0 then leader else follower) seen (random number) limit 0L ]
+                        [ for number in 1..watchers ->
+                              follow (if number % 2 = 0 then leader else follower) observations (random number) limit 0L ]
 
                     let writers =
-                        [ for number in 1..8 -> write (if number % 4 = 0 then follower else leader) seen (random -number) objects isOver ]
+                        [ for number in 1..8 ->
+                              write (if number % 4 = 0 then follower else leader) observations (random -number) objects isOver ]
 
                     let kills = random 0
 
@@ -196,12 +205,14 @@ let private load =
                         do! sites.Restart(kills.Next sites.Nodes.Length)
 
                     let! _ = Task.WhenAll writers
-                    let! _ = leader[0].Kv.PutAsync(PutRequest(Key = ending), options ()).ResponseAsync
+                    let! _ = leader[0].Kv.PutAsync(PutRequest(Key = endKey), options ()).ResponseAsync
                     let! _ = Task.WhenAll watches
                     // Since nothing was compacted, all events are still there.
-                    do! follow leader seen (random 0) limit 2L
-                    check seen
-                    printfn $"{seen.Events.Count} revisions, {seen.Lists.Count} lists, {seen.Acknowledged.Count} acknowledged writes"
+                    do! follow leader observations (random 0) limit 2L
+                    check observations
+
+                    printfn
+                        $"{observations.Events.Count} revisions, {observations.Lists.Count} lists, {observations.Acknowledged.Count} acknowledged writes"
 
                     for client in Array.append leader follower do
                         (client :> IDisposable).Dispose()

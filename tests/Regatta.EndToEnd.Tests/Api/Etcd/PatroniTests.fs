@@ -12,10 +12,10 @@ open Regatta.EndToEnd.Tests.Etcd.Site
 open Regatta.EndToEnd.Tests.Etcd.ProgramTests
 
 /// One Patroni with its PostgreSQL. `etcd` is its section etcd3.
-type private Member(command: string list, name: string, etcd: string) =
-    let scratch = new Scratch()
-    let own = Ports.Take()
-    let api = $"127.0.0.1:{own.Rest}"
+type private PatroniMember(command: string list, name: string, etcd: string) =
+    let scratch = new TempDirectory()
+    let ports = Ports.Take()
+    let api = $"127.0.0.1:{ports.Rest}"
 
     let settings =
         $"""
@@ -27,42 +27,42 @@ bootstrap:
   dcs: {{ ttl: 30, loop_wait: 2, retry_timeout: 10 }}
   initdb: [ {{ auth: trust }}, no-sync ]
 postgresql:
-  listen: 127.0.0.1:{own.Clients}
-  connect_address: 127.0.0.1:{own.Clients}
-  data_dir: {scratch.Sub "data"}
-  pgpass: {scratch.Sub "pgpass"}
+  listen: 127.0.0.1:{ports.Clients}
+  connect_address: 127.0.0.1:{ports.Clients}
+  data_dir: {scratch.PathOf "data"}
+  pgpass: {scratch.PathOf "pgpass"}
   bin_dir: {Array.max (Directory.GetDirectories "/usr/lib/postgresql")}/bin
   basebackup: {{ checkpoint: fast }}
   parameters: {{ unix_socket_directories: "" }}
   authentication: {{ superuser: {{ username: postgres }}, replication: {{ username: replicator, password: secret }} }}
 """
 
-    do Machine.must "chown" [ "postgres"; scratch.Sub "" ] |> ignore
+    do Machine.runOrFail "chown" [ "postgres"; scratch.PathOf "" ] |> ignore
 
     // Patroni refuses to run as root.
     let user = [ "--reuid=postgres"; "--regid=postgres"; "--clear-groups" ]
-    let patroni = new Background("setpriv", user @ command @ [ write scratch "patroni.yml" settings ])
+    let patroni = new BackgroundProcess("setpriv", user @ command @ [ write scratch "patroni.yml" settings ])
     let logged (part: string) = patroni.Lines |> List.filter (fun line -> line.Contains(part, StringComparison.OrdinalIgnoreCase))
 
-    member _.Sql(query: string) = output "psql" [ $"postgres://postgres@127.0.0.1:{own.Clients}/postgres"; "-Atc"; query ]
+    member _.Sql(query: string) = output "psql" [ $"postgres://postgres@127.0.0.1:{ports.Clients}/postgres"; "-Atc"; query ]
     member _.Send(method: string, path: string, json: string) = fetch [ "-X"; method; $"http://{api}/{path}"; "-d"; json ] |> ignore
-    member _.Shows(path: string, part: string) = patroni.Until(part, (fun () -> (fetch [ $"http://{api}/{path}" ]).Contains part))
+    member _.Shows(path: string, part: string) = patroni.WaitUntil(part, (fun () -> (fetch [ $"http://{api}/{path}" ]).Contains part))
 
     /// Waits for two more rounds of Patroni's loop in this role: "the leader" or "a secondary".
     member _.Is(role: string) =
         let rounds () = (logged $"no action. I am ({name}), {role}").Length
         let before = rounds ()
-        patroni.Until($"{name} as {role}", (fun () -> rounds () >= before + 2))
+        patroni.WaitUntil($"{name} as {role}", (fun () -> rounds () >= before + 2))
 
     member this.Has(rows: string) =
-        patroni.Until($"the rows {rows}", (fun () -> this.Sql "select array_agg(n order by n) from kept" = rows))
+        patroni.WaitUntil($"the rows {rows}", (fun () -> this.Sql "select array_agg(n order by n) from kept" = rows))
 
     member _.WasNeverDemoted() = Expect.isEmpty (logged "demot") (String.concat "\n" patroni.Lines)
 
     member _.Kill() =
         patroni.Kill()
         // PostgreSQL has left Patroni's process tree.
-        let file = Path.Combine(scratch.Sub "data", "postmaster.pid")
+        let file = Path.Combine(scratch.PathOf "data", "postmaster.pid")
 
         if File.Exists file && Machine.signal 3 (int (File.ReadAllLines file).[0]) then
             (until "the end of PostgreSQL" (fun () -> not (File.Exists file))).GetAwaiter().GetResult()
@@ -71,17 +71,17 @@ postgresql:
         member this.Dispose() =
             this.Kill()
 
-            for part in [ patroni :> IDisposable; own; scratch ] do
+            for part in [ patroni :> IDisposable; ports; scratch ] do
                 part.Dispose()
 
 let private hosts (node: Ports) = $"hosts: '127.0.0.1:{node.Etcd}'"
 
 /// Runs a test with a primary "a" and its replica "b", which have one row.
-let private withMembers command (etcdOfA, etcdOfB) (body: Member -> Member -> Task<unit>) =
+let private withMembers command (etcdOfA, etcdOfB) (body: PatroniMember -> PatroniMember -> Task<unit>) =
     task {
-        use a = new Member(command, "a", etcdOfA)
+        use a = new PatroniMember(command, "a", etcdOfA)
         do! a.Is "the leader"
-        use b = new Member(command, "b", etcdOfB)
+        use b = new PatroniMember(command, "b", etcdOfB)
         do! b.Is "a secondary"
         a.Sql "create table kept as select 1 as n" |> ignore
         do! b.Has "{1}"
@@ -99,7 +99,7 @@ let private killedPrimary command =
             }))
 
 /// The primary moves between sites and nodes, while both sites hold elections. It ends at the follower site.
-let private elections (sites: Sites) (moveTo: Ports -> unit) (primary: Member) (replica: Member) =
+let private elections (sites: Sites) (moveTo: Ports -> unit) (primary: PatroniMember) (replica: PatroniMember) =
     let survives (step: string) =
         task {
             do! primary.Is "the leader"
@@ -128,8 +128,8 @@ let private lostSite command =
             use balancer = new Relay()
 
             let moveTo (node: Ports) =
-                balancer.LeadTo(Some node.Etcd)
-                balancer.Break()
+                balancer.ForwardTo(Some node.Etcd)
+                balancer.ResetConnections()
 
             moveTo sites.Leader.Head
 

@@ -13,7 +13,7 @@ open Regatta.Testing.Sites
 open Regatta.EndToEnd.Tests.Etcd.Servers
 open Regatta.EndToEnd.Tests.Etcd.Site
 
-let private under (prefix: string) = RangeRequest(Key = text prefix, RangeEnd = text (prefix + "~"))
+let private prefixRange (prefix: string) = RangeRequest(Key = text prefix, RangeEnd = text (prefix + "~"))
 
 /// Writes keys in one revision, and returns it.
 let private fill (kv: KV.KVClient) (prefix: string) (count: int) (size: int) =
@@ -26,7 +26,7 @@ let private fill (kv: KV.KVClient) (prefix: string) (count: int) (size: int) =
     }
 
 /// Merges the remaining messages of a stream.
-let private rest (call: AsyncServerStreamingCall<RangeStreamResponse>) =
+let private readRemaining (call: AsyncServerStreamingCall<RangeStreamResponse>) =
     task {
         let merged = RangeResponse()
 
@@ -38,14 +38,14 @@ let private rest (call: AsyncServerStreamingCall<RangeStreamResponse>) =
         return merged
     }
 
-let private stream (kv: KV.KVClient) (request: RangeRequest) = rest (kv.RangeStream(request, options ()))
+let private stream (kv: KV.KVClient) (request: RangeRequest) = readRemaining (kv.RangeStream(request, options ()))
 
 let private merged =
     atBothSites "the merged messages equal the reply of Range" (fun client prefix ->
         task {
             let! earlier = fill client.Kv prefix 7 100_000
             let! newest = fill client.Kv prefix 8 100_001
-            let all = under prefix
+            let all = prefixRange prefix
 
             let requests =
                 [ for limit in [ -1L; 0L; 1L; 4L; 7L; 8L; 9L ] do
@@ -61,21 +61,21 @@ let private merged =
 
             for request in requests do
                 let! expected = client.Kv.RangeAsync(request, options ())
-                let! found = stream client.Kv request
-                Expect.isGreaterThanOrEqual found.Header.Revision newest $"the revision for {request}"
+                let! actual = stream client.Kv request
+                Expect.isGreaterThanOrEqual actual.Header.Revision newest $"the revision for {request}"
                 // Other tests write to the same table.
-                found.Header.Revision <- expected.Header.Revision
-                Expect.isTrue (found.Equals expected) $"{request}: {found.Kvs.Count} of {found.Count} keys, more: {found.More}"
+                actual.Header.Revision <- expected.Header.Revision
+                Expect.isTrue (actual.Equals expected) $"{request}: {actual.Kvs.Count} of {actual.Count} keys, more: {actual.More}"
         })
 
 let private refusals =
     atBothSites "sorting, filters, an empty key and a future revision are refused with etcd's codes" (fun client prefix ->
         task {
             for request, code in
-                [ RangeRequest(under prefix, SortOrder = RangeRequest.Types.SortOrder.Descend), StatusCode.Unimplemented
-                  RangeRequest(under prefix, MinModRevision = 1L), StatusCode.Unimplemented
+                [ RangeRequest(prefixRange prefix, SortOrder = RangeRequest.Types.SortOrder.Descend), StatusCode.Unimplemented
+                  RangeRequest(prefixRange prefix, MinModRevision = 1L), StatusCode.Unimplemented
                   RangeRequest(), StatusCode.InvalidArgument
-                  RangeRequest(under prefix, Revision = (1L <<< 60)), StatusCode.OutOfRange ] do
+                  RangeRequest(prefixRange prefix, Revision = (1L <<< 60)), StatusCode.OutOfRange ] do
                 do! stream client.Kv request |> expectStatus code (string request)
         })
 
@@ -86,19 +86,19 @@ let private atFollower =
             let! follower = fleet.Follower leader
             let kv = KV.KVClient follower.Etcd
             let! first = leader.Put("k1", "")
-            do! follower.Reaches first
+            do! follower.WaitForRevision first
             leader.Link.Delay(TimeSpan.FromMilliseconds 200.)
             let! revision = leader.Put("k2", "")
-            let! found = stream kv (under "k")
-            Expect.equal (found.Header.Revision, found.Count) (revision, 2L) "revision and count"
+            let! actual = stream kv (prefixRange "k")
+            Expect.equal (actual.Header.Revision, actual.Count) (revision, 2L) "revision and count"
             leader.Link.Close()
-            let! found = stream kv (RangeRequest(under "k", Serializable = true))
-            Expect.equal found.Count 2L "a serializable stream"
-            do! stream kv (under "k") |> expectStatus StatusCode.Unavailable "a linearizable stream"
+            let! actual = stream kv (RangeRequest(prefixRange "k", Serializable = true))
+            Expect.equal actual.Count 2L "a serializable stream"
+            do! stream kv (prefixRange "k") |> expectStatus StatusCode.Unavailable "a linearizable stream"
         })
 
 let private slowReaders =
-    drill "a slow reader keeps its revision, makes streams beyond the limit wait, and stops when it loses its rights" (fun fleet ->
+    onRealNodes "a slow reader keeps its revision, makes streams beyond the limit wait, and stops when it loses its rights" (fun fleet ->
         task {
             let! node = fleet.Leader [ "--limits.max-iterations"; "1" ]
             let kv = KV.KVClient node.Etcd
@@ -108,25 +108,25 @@ let private slowReaders =
                 do! fill kv $"k{part}/" 10 200_000 :> Task
 
             let! revision = node.Put("other", "")
-            use slow = kv.RangeStream(under "k", options ())
+            use slow = kv.RangeStream(prefixRange "k", options ())
             let! _ = slow.ResponseStream.MoveNext CancellationToken.None
             let! newer = node.Put("kz", "")
             let! _ = kv.CompactAsync(CompactionRequest(Revision = newer), options ())
-            let waiting = stream kv (under "kz")
+            let waiting = stream kv (prefixRange "kz")
             let! _ = node.Put("other", "")
             Expect.isFalse waiting.IsCompleted "a second stream has ended"
-            let! found = rest slow
-            Expect.equal (found.Header.Revision, found.Count) (revision, 200L) "revision and count"
-            let! found = waiting
-            Expect.equal found.Count 1L "the second stream"
-            let! compacted = fullStatusOf (stream kv (RangeRequest(under "k", Revision = revision)))
+            let! actual = readRemaining slow
+            Expect.equal (actual.Header.Revision, actual.Count) (revision, 200L) "revision and count"
+            let! actual = waiting
+            Expect.equal actual.Count 1L "the second stream"
+            let! compacted = fullStatusOf (stream kv (RangeRequest(prefixRange "k", Revision = revision)))
             Expect.equal compacted.Detail "etcdserver: mvcc: required revision has been compacted" "the text that Kubernetes expects"
 
             let! root = node.Run "access token create root" |> output
-            use anonymous = kv.RangeStream(under "k", options ())
+            use anonymous = kv.RangeStream(prefixRange "k", options ())
             let! _ = anonymous.ResponseStream.MoveNext CancellationToken.None
             do! node.Run $"access grant root * admin --token={root}" |> succeeds
-            let! refused = fullStatusOf (rest anonymous)
+            let! refused = fullStatusOf (readRemaining anonymous)
             Expect.equal refused.Detail "etcdserver: user name is empty" "after the first access rule"
         })
 
@@ -136,7 +136,7 @@ let private longCount =
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! _ = fill (KV.KVClient follower.Etcd) "k" 3 1
-            let count () = KV.KVClient(follower.Etcd).RangeAsync(RangeRequest(under "k", Limit = 1L)).ResponseAsync
+            let count () = KV.KVClient(follower.Etcd).RangeAsync(RangeRequest(prefixRange "k", Limit = 1L)).ResponseAsync
             // Scans take no simulated time, so a late read barrier uses up the deadline.
             leader.BlockBarriers("default", TimeSpan.FromSeconds 7.)
             let! reply = count ()

@@ -37,7 +37,7 @@ let until = Polling.until
 let etcdCommand = Environment.GetEnvironmentVariable "REGATTA_TEST_ETCD" |> Option.ofObj |> Option.defaultValue "etcd"
 
 /// etcd in a process of its own, with its data in memory if the machine has such a directory: the tests compare answers, not speed.
-type EtcdServer(ports: Ports, ?more: string list) =
+type EtcdServer(ports: Ports, ?extraArgs: string list) =
     let root = if Directory.Exists "/dev/shm" then "/dev/shm" else Path.GetTempPath()
     let directory = Path.Combine(root, $"regatta-test-etcd-{Guid.NewGuid():N}")
     let clients, peers = $"http://127.0.0.1:{ports.Clients}", $"http://127.0.0.1:{ports.Raft}"
@@ -57,7 +57,7 @@ type EtcdServer(ports: Ports, ?more: string list) =
           $"default={peers}"
           "--log-level"
           "error"
-          yield! defaultArg more [] ]
+          yield! defaultArg extraArgs [] ]
 
     let start = ProcessStartInfo(etcdCommand, arguments, RedirectStandardError = true, RedirectStandardOutput = true)
     let server = nonNull (Process.Start start)
@@ -89,31 +89,31 @@ type EtcdServer(ports: Ports, ?more: string list) =
             Directory.Delete(directory, true)
 
 /// Where our answers come from.
-type Place =
+type SiteRole =
     | LeaderSite
     | FollowerSite
 
 /// Runs a test with the addresses of an etcd and of a new node, at the leader site or at another one.
-let sideBySideAt place (body: string -> string -> Task<unit>) =
+let sideBySideAt siteRole (body: string -> string -> Task<unit>) =
     withFleet InProcess (fun fleet ->
         task {
             Machine.needsCommand "comparing answers with etcd's" etcdCommand
-            use theirPorts = Ports.Take()
-            use etcd = new EtcdServer(theirPorts)
-            use theirs = new EtcdClient(theirPorts.Clients)
+            use etcdPorts = Ports.Take()
+            use etcd = new EtcdServer(etcdPorts)
+            use etcdClient = new EtcdClient(etcdPorts.Clients)
             let! leader = fleet.Leader()
-            let! ours = if place = LeaderSite then Task.FromResult leader else fleet.Follower leader
-            do! etcd.Ready theirs
-            do! body $"127.0.0.1:{theirPorts.Clients}" $"127.0.0.1:{ours.Ports.Etcd}"
+            let! node = if siteRole = LeaderSite then Task.FromResult leader else fleet.Follower leader
+            do! etcd.Ready etcdClient
+            do! body $"127.0.0.1:{etcdPorts.Clients}" $"127.0.0.1:{node.Ports.Etcd}"
         })
 
 /// The same with clients.
-let sideBySide place (body: EtcdClient -> EtcdClient -> Task<unit>) =
+let sideBySide siteRole (body: EtcdClient -> EtcdClient -> Task<unit>) =
     let port (address: string) = int (address.Split(':')[1])
 
-    sideBySideAt place (fun theirs ours ->
+    sideBySideAt siteRole (fun etcdAddress regattaAddress ->
         task {
-            use theirs = new EtcdClient(port theirs)
-            use ours = new EtcdClient(port ours)
-            do! body theirs ours
+            use etcdClient = new EtcdClient(port etcdAddress)
+            use regattaClient = new EtcdClient(port regattaAddress)
+            do! body etcdClient regattaClient
         })

@@ -46,7 +46,7 @@ let withSites count body = withFleet InProcess (run (count, 1) [] noPrefix body)
 let withProcesses counts options body = withFleet OwnProcesses (run counts options noPrefix body)
 
 /// The same, with a clock for each process.
-let withClocks (clocks: NodeClocks) counts body = withFleet OwnProcesses (run counts [] clocks.Next body)
+let withClocks (clocks: NodeClocks) counts body = withFleet OwnProcesses (run counts [] clocks.NextPrefix body)
 
 /// A test in the simulator, with one node at each site.
 let simulatedSites name options body = simulated name (run (1, 1) options noPrefix body)
@@ -81,7 +81,7 @@ let atBothSites name (test: EtcdClient -> string -> Task<unit>) =
         })
 
 /// Errors that the loss of a node explains.
-let isLoss (error: RpcException) =
+let isNodeLossError (error: RpcException) =
     match error.StatusCode with
     | StatusCode.Unavailable
     | StatusCode.DeadlineExceeded
@@ -94,10 +94,10 @@ let isLoss (error: RpcException) =
 
 /// Runs a command at a node. It must succeed.
 let regatta (node: Ports) (arguments: string list) =
-    Machine.must Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{node.Clients}" ]) |> ignore
+    Machine.runOrFail Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{node.Clients}" ]) |> ignore
 
 /// Completes when a write through the node succeeds. The node then has all earlier writes.
-let writable (node: Ports) =
+let waitUntilWritable (node: Ports) =
     until "a node that takes writes" (fun () ->
         use client = new EtcdClient(node.Etcd)
 
@@ -109,6 +109,6 @@ let writable (node: Ports) =
 
 /// Makes the node with this id the table's leader in its site.
 let moveLeader (site: Ports list) (id: int) =
-    (writable site[id - 1]).GetAwaiter().GetResult()
+    (waitUntilWritable site[id - 1]).GetAwaiter().GetResult()
     use client = new EtcdClient(site[id - 1].Etcd)
     client.Maintenance.MoveLeader(MoveLeaderRequest(TargetID = uint64 id), options ()) |> ignore

@@ -21,7 +21,7 @@ let private next (stream: IAsyncStreamReader<'a>) =
     }
 
 let private create (key: string) (start: int64) = WatchRequest(CreateRequest = WatchCreateRequest(Key = text key, StartRevision = start))
-let private askForProgress () = WatchRequest(ProgressRequest = WatchProgressRequest())
+let private progressRequest () = WatchRequest(ProgressRequest = WatchProgressRequest())
 let private isProgress (answer: WatchResponse) = answer.WatchId = -1L && not answer.Created
 
 let private put (client: EtcdClient) (key: string) (value: string) =
@@ -54,7 +54,7 @@ let private progress =
                 for round in 0..29 do
                     let! floor = put client $"{prefix}floor" ""
                     floors.Add floor
-                    let requests = [ create keys[round % 3] first; askForProgress () ]
+                    let requests = [ create keys[round % 3] first; progressRequest () ]
 
                     for request in (if round % 2 = 0 then requests else List.rev requests) do
                         do! stream.RequestStream.WriteAsync request
@@ -71,13 +71,13 @@ let private progress =
             let! _ = Task.WhenAll writers
             let notifications = answers |> Seq.indexed |> Seq.filter (snd >> isProgress)
 
-            for (place, notification), floor in Seq.zip notifications floors do
-                let revision, before = notification.Header.Revision, answers.GetRange(0, place)
+            for (position, notification), floor in Seq.zip notifications floors do
+                let revision, before = notification.Header.Revision, answers.GetRange(0, position)
                 Expect.isGreaterThanOrEqual revision floor "it covers the write before the request"
 
                 for id in before |> Seq.filter _.Created |> Seq.map _.WatchId do
                     let sent =
-                        [ for answer in before.FindAll(fun one -> one.WatchId = id) do
+                        [ for answer in before.FindAll(fun candidate -> candidate.WatchId = id) do
                               for event in answer.Events -> event.Kv.ModRevision ]
 
                     let due =
@@ -183,7 +183,7 @@ let private future =
             let! now = put client prefix ""
             use stream = client.Watch.Watch(options ())
 
-            for request in [ create prefix (now + 1_000_000L); askForProgress (); create prefix now ] do
+            for request in [ create prefix (now + 1_000_000L); progressRequest (); create prefix now ] do
                 do! stream.RequestStream.WriteAsync request
 
             let! first = next stream.ResponseStream
@@ -205,13 +205,13 @@ let private observe =
                 client.Election.CampaignAsync(CampaignRequest(Name = text prefix, Value = text "next"), options ()).ResponseAsync
 
             for number, _ in Seq.zip [ 1..100 ] replies |> Seq.sortBy (fun (_, reply) -> reply.Header.Revision) do
-                let! seen = next observed.ResponseStream
-                Expect.equal (seen.Kv.Value.ToStringUtf8()) $"{number}" "in the order of the revisions"
+                let! observation = next observed.ResponseStream
+                Expect.equal (observation.Kv.Value.ToStringUtf8()) $"{number}" "in the order of the revisions"
 
             let! _ = client.Election.ResignAsync(ResignRequest(Leader = won.Leader), options ()).ResponseAsync
             let! _ = waiting
-            let! seen = next observed.ResponseStream
-            Expect.equal (seen.Kv.Value.ToStringUtf8()) "next" "the next leader"
+            let! observation = next observed.ResponseStream
+            Expect.equal (observation.Kv.Value.ToStringUtf8()) "next" "the next leader"
         })
 
 let private queue =
@@ -236,15 +236,15 @@ let private queue =
             let staying = calls |> List.ofSeq |> List.removeAt 10 |> List.removeAt 1
 
             for number, call in List.indexed staying do
-                let! held = call.ResponseAsync
+                let! heldLock = call.ResponseAsync
 
                 let first =
                     RangeRequest(Key = all.Key, RangeEnd = all.RangeEnd, Limit = 1L, SortTarget = RangeRequest.Types.SortTarget.Create)
 
-                let! found = client.Kv.RangeAsync(first, options ()).ResponseAsync
-                Expect.equal found.Kvs[0].Key held.Key "the holder has the oldest key"
+                let! actual = client.Kv.RangeAsync(first, options ()).ResponseAsync
+                Expect.equal actual.Kvs[0].Key heldLock.Key "the holder has the oldest key"
                 Expect.all (List.skip (number + 1) staying) (fun later -> not later.ResponseAsync.IsCompleted) "the others wait"
-                let! _ = client.Lock.UnlockAsync(UnlockRequest(Key = held.Key), options ()).ResponseAsync
+                let! _ = client.Lock.UnlockAsync(UnlockRequest(Key = heldLock.Key), options ()).ResponseAsync
                 ()
         })
 
@@ -252,22 +252,22 @@ let private queue =
 let private distant =
     simulatedSites "2,000 renewals on one stream are answered in order, through a follower site 200 ms away" [] (fun sites ->
         task {
-            use near = new EtcdClient(sites.Leader.Head.Etcd)
-            use far = new EtcdClient(sites.Follower.Etcd)
-            let! leases = LeaseTests.grant near 2_000 (fun number -> 1000L * int64 number)
-            let asked = List.insertAt 1_000 (77L, 0L) leases
+            use leaderClient = new EtcdClient(sites.Leader.Head.Etcd)
+            use followerClient = new EtcdClient(sites.Follower.Etcd)
+            let! leases = LeaseTests.grant leaderClient 2_000 (fun number -> 1000L * int64 number)
+            let requestedLeases = List.insertAt 1_000 (77L, 0L) leases
             sites.SetRoundTrip(TimeSpan.FromMilliseconds 200.)
-            use stream = far.Lease.LeaseKeepAlive(options ())
+            use stream = followerClient.Lease.LeaseKeepAlive(options ())
 
             let sending =
                 task {
-                    for id, _ in asked do
+                    for id, _ in requestedLeases do
                         do! stream.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = id))
 
                     do! stream.RequestStream.CompleteAsync()
                 }
 
-            for id, ttl in asked do
+            for id, ttl in requestedLeases do
                 let! renewed = next stream.ResponseStream
                 Expect.equal (renewed.ID, (renewed.TTL + 999L) / 1000L) (id, ttl / 1000L) "the lease, and its own time"
 
@@ -282,13 +282,13 @@ let private timedOut =
         []
         (fun sites ->
             task {
-                use far = new EtcdClient(sites.Follower.Etcd)
-                let! _ = put far "key" "first"
+                use followerClient = new EtcdClient(sites.Follower.Etcd)
+                let! _ = put followerClient "key" "first"
                 sites.SetRoundTrip(TimeSpan.FromSeconds 20.)
 
                 try
                     // Without a deadline of the client, api.default-deadline ends the call.
-                    let! _ = far.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
+                    let! _ = followerClient.Kv.PutAsync(PutRequest(Key = text "key", Value = text "second")).ResponseAsync
                     failtest "the write was answered"
                 with :? RpcException as e ->
                     Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unknown, "etcdserver: request timed out") "the status"
@@ -297,22 +297,25 @@ let private timedOut =
 let private monotonic =
     simulatedSites "at a distant follower site a serializable read is not older than the linearizable read before it" [] (fun sites ->
         task {
-            use near = new EtcdClient(sites.Leader.Head.Etcd)
-            use far = new EtcdClient(sites.Follower.Etcd)
+            use leaderClient = new EtcdClient(sites.Leader.Head.Etcd)
+            use followerClient = new EtcdClient(sites.Follower.Etcd)
             sites.SetRoundTrip(TimeSpan.FromMilliseconds 40.)
             use writing = new CancellationTokenSource()
 
             let writer =
                 task {
                     while not writing.IsCancellationRequested do
-                        let! _ = put near "busy" ""
+                        let! _ = put leaderClient "busy" ""
                         ()
                 }
 
             try
                 for _ in 1..50 do
-                    let! first = far.Kv.RangeAsync(RangeRequest(Key = text "busy"), options ()).ResponseAsync
-                    let! second = far.Kv.RangeAsync(RangeRequest(Key = text "busy", Serializable = true), options ()).ResponseAsync
+                    let! first = followerClient.Kv.RangeAsync(RangeRequest(Key = text "busy"), options ()).ResponseAsync
+
+                    let! second =
+                        followerClient.Kv.RangeAsync(RangeRequest(Key = text "busy", Serializable = true), options ()).ResponseAsync
+
                     Expect.isGreaterThanOrEqual second.Header.Revision first.Header.Revision "the revisions"
             finally
                 writing.Cancel()
@@ -320,28 +323,28 @@ let private monotonic =
             do! writer
         })
 
-let private requiringLeader () =
+let private requireLeaderOptions () =
     let headers = Metadata()
     headers.Add("hasleader", "true")
     let usual = options ()
     usual.WithHeaders headers
 
-let private expectNoLeader (what: string) (call: Task) =
+let private expectNoLeader (description: string) (call: Task) =
     task {
         try
             do! call
-            failtest $"{what} has succeeded"
+            failtest $"{description} has succeeded"
         with :? RpcException as e ->
-            Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unavailable, "etcdserver: no leader") what
+            Expect.equal (e.StatusCode, e.Status.Detail) (StatusCode.Unavailable, "etcdserver: no leader") description
     }
 
 /// Opens streams with and without `hasleader`, loses the leader, and checks that only the former end.
 let private loseLeader (client: EtcdClient) (checkRenewals: AsyncDuplexStreamingCall<_, _> -> Task<unit>) (lose: unit -> Task) =
     task {
         let! now = put client "key" ""
-        use watch = client.Watch.Watch(requiringLeader ())
+        use watch = client.Watch.Watch(requireLeaderOptions ())
         use patient = client.Watch.Watch(options ())
-        use renewals = client.Lease.LeaseKeepAlive(requiringLeader ())
+        use renewals = client.Lease.LeaseKeepAlive(requireLeaderOptions ())
         do! renewals.RequestStream.WriteAsync(LeaseKeepAliveRequest(ID = 1L))
         let! _ = next renewals.ResponseStream
 
@@ -354,8 +357,8 @@ let private loseLeader (client: EtcdClient) (checkRenewals: AsyncDuplexStreaming
         do! expectNoLeader "the watch" (next watch.ResponseStream)
         do! checkRenewals renewals
         let local = RangeRequest(Key = text "key", Serializable = true)
-        do! expectNoLeader "a new call" (client.Kv.RangeAsync(local, requiringLeader ()).ResponseAsync)
-        do! patient.RequestStream.WriteAsync(askForProgress ())
+        do! expectNoLeader "a new call" (client.Kv.RangeAsync(local, requireLeaderOptions ()).ResponseAsync)
+        do! patient.RequestStream.WriteAsync(progressRequest ())
         let! answer = next patient.ResponseStream
         Expect.equal answer.Header.Revision now "a watch without the metadata goes on"
     }
@@ -368,9 +371,13 @@ let private leaderless =
                 let members () = client.Cluster.MemberListAsync(MemberListRequest(), options ()).ResponseAsync
                 let! before = members ()
 
-                let ends (renewals: AsyncDuplexStreamingCall<_, _>) = expectNoLeader "the renewals" (next renewals.ResponseStream)
+                let expectRenewalsEnd (renewals: AsyncDuplexStreamingCall<_, _>) =
+                    expectNoLeader "the renewals" (next renewals.ResponseStream)
 
-                do! loseLeader client ends (fun () -> Task.WhenAll [ for node in sites.Nodes[1..2] -> node.Process.Kill() :> Task ])
+                do!
+                    loseLeader client expectRenewalsEnd (fun () ->
+                        Task.WhenAll [ for node in sites.Nodes[1..2] -> node.Process.Kill() :> Task ])
+
                 let! after = members ()
                 Expect.equal after.Members before.Members "names and URLs"
                 let health path = HttpTests.get sites.Leader.Head path |> fst
@@ -381,7 +388,10 @@ let private leaderless =
                     "health"
 
                 use follower = new EtcdClient(sites.Follower.Etcd)
-                let! _ = follower.Kv.RangeAsync(RangeRequest(Key = text "key", Serializable = true), requiringLeader ()).ResponseAsync
+
+                let! _ =
+                    follower.Kv.RangeAsync(RangeRequest(Key = text "key", Serializable = true), requireLeaderOptions ()).ResponseAsync
+
                 ()
             }))
 
@@ -391,12 +401,12 @@ let private cutOff =
             task {
                 use client = new EtcdClient(sites.Follower.Etcd)
                 // The staleness is unknown until the first probe is answered.
-                do! HttpTests.healthy sites.Follower
+                do! HttpTests.waitForHealthy sites.Follower
 
                 // Forwarded renewals need no leader here: only a failed one ends their stream.
                 let continues (renewals: AsyncDuplexStreamingCall<_, LeaseKeepAliveResponse>) =
                     task {
-                        use another = client.Lease.LeaseKeepAlive(requiringLeader ())
+                        use another = client.Lease.LeaseKeepAlive(requireLeaderOptions ())
 
                         for stream in [ renewals; another ] do
                             do! stream.RequestStream.CompleteAsync()

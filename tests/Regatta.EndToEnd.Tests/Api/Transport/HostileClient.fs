@@ -12,7 +12,7 @@ open Regatta.Testing
 
 /// Attacks of a client on a node. Each ends by itself or when it is cancelled, without closing its connection properly.
 type HostileClient(port: int, restPort: int, table: string, largeKeys: string array) =
-    let overHttp = HostileHttp.attacks restPort table largeKeys
+    let httpAttacks = HostileHttp.attacks restPort table largeKeys
     let table = ByteString.CopyFromUtf8 table
     let text (value: string) = ByteString.CopyFromUtf8 value
     let bytes (message: IMessage) = message.ToByteArray()
@@ -21,16 +21,16 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
     let put = "/regatta.v1.KV/Put"
     let txn = "/regatta.v1.KV/Txn"
     let watch = "/regatta.v1.KV/Watch"
-    let largeKey (draw: Random) = largeKeys[draw.Next largeKeys.Length]
+    let largeKey (random: Random) = largeKeys[random.Next largeKeys.Length]
     let get key = bytes (RangeRequest(Table = table, Key = text key))
-    let all = bytes (RangeRequest(Table = table, Key = ByteString.CopyFrom 0uy, RangeEnd = ByteString.CopyFrom 0uy))
+    let rangeAll = bytes (RangeRequest(Table = table, Key = ByteString.CopyFrom 0uy, RangeEnd = ByteString.CopyFrom 0uy))
     let wait (time: int) (stop: CancellationToken) = Task.Delay(TimeSpan.FromMilliseconds(float time), TimeProvider.System, stop)
 
     /// Of one connection.
-    let longest = TimeSpan.FromSeconds 3.0
+    let maxConnectionTime = TimeSpan.FromSeconds 3.0
 
     /// The node may close the connection at any moment, and an attack may be over in the middle of anything.
-    let quietly (attack: Task) =
+    let ignoreDisconnects (attack: Task) =
         task {
             try
                 do! attack
@@ -43,42 +43,42 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
     let connections
         count
         (window: int)
-        (draw: Random)
+        (random: Random)
         (stop: CancellationToken)
         (attack: Random -> RawClient -> CancellationToken -> Task)
         : Task =
         task {
-            let one seed =
-                quietly (
+            let runConnection seed =
+                ignoreDisconnects (
                     task {
                         use client = new RawClient(port)
                         use over = CancellationTokenSource.CreateLinkedTokenSource stop
-                        over.CancelAfter longest
+                        over.CancelAfter maxConnectionTime
                         do! client.Start(window, over.Token)
                         do! attack (Random seed) client over.Token
                     }
                 )
 
-            let! _ = Array.init count (fun _ -> draw.Next()) |> Array.map one |> Task.WhenAll
+            let! _ = Array.init count (fun _ -> random.Next()) |> Array.map runConnection |> Task.WhenAll
             ()
         }
 
-    let leaveUnread (draw: Random) stop =
-        connections (draw.Next(1, 8)) 65535 draw stop (fun draw client stop ->
+    let leaveUnread (random: Random) stop =
+        connections (random.Next(1, 8)) 65535 random stop (fun random client stop ->
             task {
                 for _ in 1..400 do
-                    do! client.Call(range, get (largeKey draw), stop)
+                    do! client.Call(range, get (largeKey random), stop)
 
                 do! wait 2000 stop
             })
 
-    let readSlowly (draw: Random) stop =
-        connections (draw.Next(1, 20)) Int32.MaxValue draw stop (fun _ client stop ->
+    let readSlowly (random: Random) stop =
+        connections (random.Next(1, 20)) Int32.MaxValue random stop (fun _ client stop ->
             task {
-                do! client.Allow(0, 1 <<< 30, stop)
+                do! client.SendWindowUpdate(0, 1 <<< 30, stop)
 
                 for _ in 1..20 do
-                    do! client.Call(range, all, stop)
+                    do! client.Call(range, rangeAll, stop)
 
                 for _ in 1..20 do
                     let! _ = client.Read(1000, stop)
@@ -86,32 +86,32 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
             })
 
     /// The first 900 KB of requests that would be longer. The node's notices are read, so that it lets more come.
-    let sendInPart (draw: Random) stop =
-        connections (draw.Next(1, 8)) 65535 draw stop (fun _ client stop ->
+    let sendPartialRequests (random: Random) stop =
+        connections (random.Next(1, 8)) 65535 random stop (fun _ client stop ->
             task {
-                let reading = quietly (client.ReadAll stop)
+                let reading = ignoreDisconnects (client.ReadAll stop)
                 let part = Array.zeroCreate 900_000
                 part[2] <- 0x3Buy
 
                 // Just short of what is counted as large.
                 for _ in 1..200 do
                     let! call = client.Open(put, stop)
-                    do! client.Continue(call, part[..15000], false, stop)
+                    do! client.SendData(call, part[..15000], false, stop)
 
                 for _ in 1..50 do
                     let! call = client.Open(put, stop)
-                    do! client.Continue(call, part, false, stop)
+                    do! client.SendData(call, part, false, stop)
 
                 do! Task.WhenAny(reading, wait 2000 stop) :> Task
             })
 
-    let stayIdle (draw: Random) (stop: CancellationToken) : Task =
+    let stayIdle (random: Random) (stop: CancellationToken) : Task =
         task {
-            let clients = Array.init (draw.Next(500, 3000)) (fun _ -> new RawClient(port))
+            let clients = Array.init (random.Next(500, 3000)) (fun _ -> new RawClient(port))
 
             try
                 for client in clients do
-                    do! quietly (if draw.Next 2 = 0 then client.Connect stop else client.Start(65535, stop))
+                    do! ignoreDisconnects (if random.Next 2 = 0 then client.Connect stop else client.Start(65535, stop))
 
                 do! wait 2000 stop
             finally
@@ -119,44 +119,44 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
                     (client :> IDisposable).Dispose()
         }
 
-    let comeAndGo (draw: Random) stop : Task =
+    let churnConnections (random: Random) stop : Task =
         task {
-            for _ in 1 .. draw.Next(20, 60) do
-                do! connections 20 65535 draw stop (fun _ client stop -> client.Call(range, get "small", stop))
+            for _ in 1 .. random.Next(20, 60) do
+                do! connections 20 65535 random stop (fun _ client stop -> client.Call(range, get "small", stop))
         }
 
-    let sendNoise (draw: Random) stop =
-        connections 50 65535 draw stop (fun draw client stop ->
+    let sendNoise (random: Random) stop =
+        connections 50 65535 random stop (fun random client stop ->
             task {
-                let noise = Array.zeroCreate (draw.Next 5000)
-                draw.NextBytes noise
+                let noise = Array.zeroCreate (random.Next 5000)
+                random.NextBytes noise
 
-                match draw.Next 4 with
+                match random.Next 4 with
                 | 0 -> do! client.Send(noise, stop)
-                | 1 -> do! client.Call(draw.GetItems([| range; put; txn; watch; "/none" |], 1)[0], noise, stop)
+                | 1 -> do! client.Call(random.GetItems([| range; put; txn; watch; "/none" |], 1)[0], noise, stop)
                 | 2 ->
                     let! call = client.Open(put, stop)
-                    do! client.Continue(call, noise, true, stop)
+                    do! client.SendData(call, noise, true, stop)
                 | _ ->
                     // A message of 4 GB is announced.
                     let! call = client.Open(watch, stop)
-                    do! client.Continue(call, Array.append [| 0uy; 255uy; 255uy; 255uy; 255uy |] noise, false, stop)
+                    do! client.SendData(call, Array.append [| 0uy; 255uy; 255uy; 255uy; 255uy |] noise, false, stop)
 
                 do! wait 100 stop
             })
 
-    let writeMuch (draw: Random) stop =
-        connections (draw.Next(1, 6)) Int32.MaxValue draw stop (fun draw client stop ->
+    let floodWrites (random: Random) stop =
+        connections (random.Next(1, 6)) Int32.MaxValue random stop (fun random client stop ->
             task {
-                let reading = quietly (client.ReadAll stop)
+                let reading = ignoreDisconnects (client.ReadAll stop)
 
                 for number in 1..30 do
                     let request =
                         PutRequest(
                             Table = table,
                             Key = text $"much{number % 10}",
-                            Value = value (draw.Next 1_000_000),
-                            PrevKv = (draw.Next 2 = 0)
+                            Value = value (random.Next 1_000_000),
+                            PrevKv = (random.Next 2 = 0)
                         )
 
                     do! client.Call(put, bytes request, stop)
@@ -164,10 +164,10 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
                 do! Task.WhenAny(reading, wait 2000 stop) :> Task
             })
 
-    let transact (draw: Random) stop =
-        connections (draw.Next(1, 6)) 65535 draw stop (fun _ client stop ->
+    let transact (random: Random) stop =
+        connections (random.Next(1, 6)) 65535 random stop (fun _ client stop ->
             task {
-                let reading = quietly (client.ReadAll stop)
+                let reading = ignoreDisconnects (client.ReadAll stop)
                 let request = TxnRequest(Table = table)
 
                 for number in 1..1000 do
@@ -181,16 +181,16 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
                 do! Task.WhenAny(reading, wait 2000 stop) :> Task
             })
 
-    let reset (draw: Random) stop =
-        connections 5 65535 draw stop (fun _ client stop ->
+    let reset (random: Random) stop =
+        connections 5 65535 random stop (fun _ client stop ->
             task {
                 for _ in 1..5000 do
                     let! call = client.Open(range, stop)
                     do! client.Reset(call, stop)
             })
 
-    let watchUnread (draw: Random) stop =
-        connections (draw.Next(1, 6)) 65535 draw stop (fun _ client stop ->
+    let watchUnread (random: Random) stop =
+        connections (random.Next(1, 6)) 65535 random stop (fun _ client stop ->
             task {
                 let create =
                     CreateWatch(
@@ -206,16 +206,16 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
 
                 for _ in 1..200 do
                     let! call = client.Open(watch, stop)
-                    do! client.Continue(call, RawClient.Message request, false, stop)
+                    do! client.SendData(call, RawClient.Message request, false, stop)
 
                 do! wait 2000 stop
             })
 
-    let openOnly (draw: Random) stop =
-        connections (draw.Next(5, 30)) 65535 draw stop (fun draw client stop ->
+    let openOnly (random: Random) stop =
+        connections (random.Next(5, 30)) 65535 random stop (fun random client stop ->
             task {
                 for _ in 1..1000 do
-                    let! _ = client.Open(draw.GetItems([| watch; put; range |], 1)[0], stop)
+                    let! _ = client.Open(random.GetItems([| watch; put; range |], 1)[0], stop)
                     ()
 
                 do! wait 2000 stop
@@ -225,30 +225,30 @@ type HostileClient(port: int, restPort: int, table: string, largeKeys: string ar
     member _.Attacks: (string * (Random -> CancellationToken -> Task)) list =
         [ "unread replies", leaveUnread
           "slow readers", readSlowly
-          "partial messages", sendInPart
+          "partial messages", sendPartialRequests
           "idle connections", stayIdle
-          "connection churn", comeAndGo
+          "connection churn", churnConnections
           "malformed frames", sendNoise
-          "large writes", writeMuch
+          "large writes", floodWrites
           "large transactions", transact
           "resets", reset
           "unread watches", watchUnread
           "unused streams", openOnly
-          yield! overHttp ]
+          yield! httpAttacks ]
 
     /// Each attack once, and then at random until the time is over; how many there were.
-    member client.Run(draw: Random, time: TimeSpan, stop: CancellationToken) =
+    member client.Run(random: Random, time: TimeSpan, stop: CancellationToken) =
         task {
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let attacks = Array.ofList client.Attacks
             let mutable count = 0
 
-            while count < attacks.Length || since.Elapsed < time do
-                let name, attack = if count < attacks.Length then attacks[count] else attacks[draw.Next attacks.Length]
+            while count < attacks.Length || stopwatch.Elapsed < time do
+                let name, attack = if count < attacks.Length then attacks[count] else attacks[random.Next attacks.Length]
                 count <- count + 1
-                let began = since.Elapsed
-                do! quietly (attack draw stop)
-                Console.WriteLine $"{began.TotalSeconds:f1} s: {name}"
+                let startedAt = stopwatch.Elapsed
+                do! ignoreDisconnects (attack random stop)
+                Console.WriteLine $"{startedAt.TotalSeconds:f1} s: {name}"
 
             return count
         }

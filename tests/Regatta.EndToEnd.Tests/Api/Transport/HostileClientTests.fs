@@ -13,12 +13,12 @@ open Regatta.Testing.Nodes
 
 /// The heap limit of a node, and the memory limit of its whole process, with RocksDB's caches and write buffers.
 let private heapBytes = 512L <<< 20
-let private mostResident = 1100L <<< 20
+let private maxResidentBytes = 1100L <<< 20
 let private largeKeys = [| for number in 0..4 -> $"large{number}" |]
 let private largeValue = String('x', 2_000_000)
 
 /// Bytes of a process in memory.
-let private resident (node: NodeProcess) =
+let private residentBytes (node: NodeProcess) =
     Needs.linux "/proc"
 
     File.ReadLines $"/proc/{node.Id}/status"
@@ -27,10 +27,10 @@ let private resident (node: NodeProcess) =
 
 /// The observations of normal clients: the latencies of their small calls in milliseconds, and their errors. A refused call that can be
 /// repeated counts with its latency.
-type private Served = { Calls: (float * string) array; Refused: string list; Failures: string list }
+type private ClientResults = { Calls: (float * string) array; Refused: string list; Failures: string list }
 
 /// How many of a thousand calls may be refused.
-let private mostRefused = 1
+let private maxRefusedPerThousand = 1
 
 let private percentile (part: float) (times: float array) =
     let sorted = Array.sort times
@@ -38,14 +38,14 @@ let private percentile (part: float) (times: float array) =
 
 let private text served =
     let times = Array.map fst served.Calls
-    let longest, what = Array.maxBy fst served.Calls
-    $"{times.Length} calls, p50 {percentile 0.5 times:f1} ms, p99 {percentile 0.99 times:f1} ms, longest {longest:f0} ms ({what}), {served.Refused.Length} refused"
+    let longest, description = Array.maxBy fst served.Calls
+    $"{times.Length} calls, p50 {percentile 0.5 times:f1} ms, p99 {percentile 0.99 times:f1} ms, longest {longest:f0} ms ({description}), {served.Refused.Length} refused"
 
 /// A client of each node that makes one call at a time; every twentieth is a read of a large value.
-let private serve (site: Site) (during: CancellationToken -> Task) =
+let private runClients (site: Site) (during: CancellationToken -> Task) =
     task {
         use stop = new CancellationTokenSource()
-        let began = Stopwatch.StartNew()
+        let startedAt = Stopwatch.StartNew()
 
         let client index =
             task {
@@ -57,10 +57,13 @@ let private serve (site: Site) (during: CancellationToken -> Task) =
 
                 while not stop.IsCancellationRequested do
                     count <- count + 1
-                    let since = Stopwatch.StartNew()
+                    let stopwatch = Stopwatch.StartNew()
 
-                    let done' what =
-                        calls.Add(since.Elapsed.TotalMilliseconds, $"{what} at node {index + 1} until {began.Elapsed.TotalSeconds:f1} s")
+                    let done' description =
+                        calls.Add(
+                            stopwatch.Elapsed.TotalMilliseconds,
+                            $"{description} at node {index + 1} until {startedAt.Elapsed.TotalSeconds:f1} s"
+                        )
 
                     try
                         if count % 20 = 0 then
@@ -73,13 +76,13 @@ let private serve (site: Site) (during: CancellationToken -> Task) =
                             let! _ = client.Get($"good{index}/{count % 100}", count % 4 = 1)
                             done' (if count % 4 = 1 then "linearizable get" else "get")
                     with :? RpcException as e ->
-                        let what = $"node {index + 1}, call {count}, after {since.Elapsed.TotalSeconds:f1} s: {e.Status}"
+                        let description = $"node {index + 1}, call {count}, after {stopwatch.Elapsed.TotalSeconds:f1} s: {e.Status}"
 
                         if e.Status.Detail.Contains("try again", StringComparison.Ordinal) then
-                            refused.Add what
+                            refused.Add description
                             done' "refused call"
                         else
-                            failures.Add what
+                            failures.Add description
 
                     do! Task.Delay(TimeSpan.FromMilliseconds 5.0, TimeProvider.System)
 
@@ -101,7 +104,7 @@ let private serve (site: Site) (during: CancellationToken -> Task) =
 /// The most that each node had in memory, and what it has at the end, in MiB.
 let private watchMemory (site: Site) (stop: CancellationToken) =
     task {
-        let most = Array.zeroCreate<int64> 3
+        let peakBytes = Array.zeroCreate<int64> 3
         let last = Array.zeroCreate<int64> 3
 
         while not stop.IsCancellationRequested do
@@ -109,15 +112,15 @@ let private watchMemory (site: Site) (stop: CancellationToken) =
                 let node = site.Node index
 
                 try
-                    last[index] <- resident node
+                    last[index] <- residentBytes node
                 with _ when node.HasExited ->
                     site.Fail $"node {index + 1} ended by itself"
 
-                most[index] <- max most[index] last[index]
+                peakBytes[index] <- max peakBytes[index] last[index]
 
             do! Task.Delay(TimeSpan.FromMilliseconds 200.0, TimeProvider.System)
 
-        return most, last
+        return peakBytes, last
     }
 
 let private survives =
@@ -135,13 +138,13 @@ let private survives =
                 ()
 
             let wait (seconds: int) (_: CancellationToken) = Task.Delay(TimeSpan.FromSeconds(float seconds), TimeProvider.System)
-            let! usual = serve site (wait (Scale.pick 3 60))
+            let! usual = runClients site (wait (Scale.pick 3 60))
             use stop = new CancellationTokenSource()
             let memory = watchMemory site stop.Token
             let mutable attacks = 0
 
             let! attacked =
-                serve site (fun _ ->
+                runClients site (fun _ ->
                     task {
                         let hostile = HostileClient(site.Port 0, site.Rest 0, Launch.table, largeKeys)
                         let! count = hostile.Run(Random Seed.current, TimeSpan.FromSeconds(float (Scale.pick 1 540)), stop.Token)
@@ -149,26 +152,26 @@ let private survives =
                     })
 
             stop.Cancel()
-            let! most, last = memory
-            let mebibytes (bytes: int64 array) = bytes |> Array.map (fun one -> string (one >>> 20)) |> String.concat ", "
+            let! peakBytes, last = memory
+            let mebibytes (bytes: int64 array) = bytes |> Array.map (fun byteCount -> string (byteCount >>> 20)) |> String.concat ", "
 
-            Report.fact
+            Report.record
                 $"a hostile client, {attacks} attacks (seed {Seed.current}): others before: {text usual}; meanwhile: {text attacked}"
 
-            Report.fact $"memory of the three nodes: at most {mebibytes most} MiB, at the end {mebibytes last} MiB"
+            Report.record $"memory of the three nodes: at most {mebibytes peakBytes} MiB, at the end {mebibytes last} MiB"
 
             for index in Site.All do
-                Expect.equal (site.Node(index).Mistakes) [] $"what node {index + 1} asks to be told of"
+                Expect.equal (site.Node(index).InternalErrors) [] $"what node {index + 1} asks to be told of"
                 Expect.isFalse (site.Node(index).Output.Contains("crit:", StringComparison.Ordinal)) $"node {index + 1} raises an alarm"
 
-            let isTooMuch = 1000 * attacked.Refused.Length > mostRefused * attacked.Calls.Length
+            let isTooMuch = 1000 * attacked.Refused.Length > maxRefusedPerThousand * attacked.Calls.Length
 
             match usual.Failures @ usual.Refused @ attacked.Failures @ (if isTooMuch then attacked.Refused else []) with
             | [] -> ()
             | failures -> site.Fail(String.concat Environment.NewLine ("calls of other clients failed:" :: List.truncate 20 failures))
 
-            Expect.isLessThan (Array.max most) mostResident $"bytes in memory (seed {Seed.current})"
-            let! _ = site.Agree()
+            Expect.isLessThan (Array.max peakBytes) maxResidentBytes $"bytes in memory (seed {Seed.current})"
+            let! _ = site.WaitForAgreement()
             use client = new Client(site.Port 0, Launch.table)
             let! reply = client.Hashes()
             let hashes = [ for node in reply.Nodes -> node.Revision, node.Hash, node.ChainHash, node.Error ]
@@ -180,12 +183,12 @@ let private keepsFiles =
     Case.ofTask "a node whose process may open 700 files serves others while a client opens 1,000 idle connections" (fun () ->
         task {
             Machine.needsCommand "a limit of open files" "prlimit"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
 
             use! node =
-                Rounds.ready
-                    { Launch.leader (scratch.Sub "data") ports [] with
+                Rounds.startReady
+                    { Launch.leader (scratch.PathOf "data") ports [] with
                         Prefix = [ "prlimit"; "--nofile=700" ] }
 
             let idle = Array.init 1000 (fun _ -> new RawClient(ports.Clients))
@@ -226,15 +229,15 @@ let private expectEviction (node: NodeProcess) (port: int) =
 let private survivesHttp =
     Case.ofTask "a node with a heap of 512 MB survives attacks on its HTTP API, and logs no error" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use ports = Ports.Take()
-            let start = Launch.leader (scratch.Sub "data") ports Http.patient
-            use! node = Rounds.ready { start with Prefix = [ "env"; $"DOTNET_GCHeapHardLimit={heapBytes:x}" ] }
+            let start = Launch.leader (scratch.PathOf "data") ports Http.longDeadlineOptions
+            use! node = Rounds.startReady { start with Prefix = [ "env"; $"DOTNET_GCHeapHardLimit={heapBytes:x}" ] }
             use client = Rounds.client ports
             let http = Http.Table(ports, Launch.table)
 
             for key in largeKeys do
-                http.Put(key, largeValue) |> Http.is 200
+                http.Put(key, largeValue) |> Http.expectStatus 200
 
             do! expectEviction node ports.Rest
 
@@ -242,10 +245,10 @@ let private survivesHttp =
                 let attacking = attack (Random Seed.current) CancellationToken.None
                 let! _ = client.Put("attack", name)
                 do! attacking
-                Expect.isLessThan (resident node) mostResident $"bytes in memory after {name}"
+                Expect.isLessThan (residentBytes node) maxResidentBytes $"bytes in memory after {name}"
 
             // Large requests and replies succeed only if the attacks have released their memory.
-            http.Put("after", largeValue) |> Http.is 200
+            http.Put("after", largeValue) |> Http.expectStatus 200
             Expect.isTrue (http.Get("after").Text = largeValue) "a large value"
             Expect.isNotMatch node.Output "fail:|crit:" "the log"
         })

@@ -26,23 +26,23 @@ let private metricsOf (address: string) =
     }
 
 /// A node with TLS and backups, which have metrics of their own.
-let private withEverything (fleet: Fleet) =
+let private startWithAllFeatures (fleet: Fleet) =
     let certificates = fleet.Certificates "certificates"
-    certificates.Found "ca"
+    certificates.CreateAuthority "ca"
     certificates.Issue("ca", "node", [ "127.0.0.1" ])
     let files = certificates.Files(Some "node", "ca")
     let tls = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
     fleet.Leader(tls @ withoutEtcd @ [ "--backup.storage"; fleet.Path "backups" ])
 
 /// Staged tables have metrics of their own.
-let private stageTable (scratch: Scratch) (port: int) =
-    File.WriteAllText(scratch.Sub "plan.yaml", "rings: [{ name: canary, sites: [eu] }, { name: world }]")
+let private stageTable (scratch: TempDirectory) (port: int) =
+    File.WriteAllText(scratch.PathOf "plan.yaml", "rings: [{ name: canary, sites: [eu] }, { name: world }]")
 
     for command in
         [ [ "table"; "create"; "flags" ]
           [ "limit"; "set"; "table-size"; "flags"; "1GiB" ]
-          [ "release"; "init"; "flags"; "--plan"; scratch.Sub "plan.yaml" ] ] do
-        Machine.must Build.regatta (command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
+          [ "release"; "init"; "flags"; "--plan"; scratch.PathOf "plan.yaml" ] ] do
+        Machine.runOrFail Build.regatta (command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
 
 /// One row per metric of the nodes, with its labels.
 let private reference (texts: string list) =
@@ -79,8 +79,8 @@ let private reference (texts: string list) =
 
 /// Every expression of a dashboard, and of its variables, with Grafana's own variables replaced.
 let private expressions (dashboard: FileInfo) (instance: string) =
-    [ for found in Regex.Matches(File.ReadAllText dashboard.FullName, "\"(?:expr|query)\": (\"(?:[^\"\\\\]|\\\\.)*\")") do
-          let text = string (JsonSerializer.Deserialize<string> found.Groups[1].Value)
+    [ for regexMatch in Regex.Matches(File.ReadAllText dashboard.FullName, "\"(?:expr|query)\": (\"(?:[^\"\\\\]|\\\\.)*\")") do
+          let text = string (JsonSerializer.Deserialize<string> regexMatch.Groups[1].Value)
 
           if text <> "prometheus" then
               Regex.Replace(text, @"^label_values\((.*), \w+\)$", "$1").Replace("$instance", instance).Replace("$__rate_interval", "30s") ]
@@ -112,32 +112,32 @@ let private checkRules (prometheus: Prometheus) =
             Expect.isTrue ((rowOf rule).IsMatch page) $"docs/how-to/monitoring.md has the row {rowOf rule}"
             let runbook = string (((rule.GetProperty "annotations").GetProperty "runbook").GetString())
             let parts = runbook.Split '#'
-            Expect.isTrue (DocumentTests.leadsSomewhere (file parts[0]) parts[1]) $"a page and its heading: {runbook}"
+            Expect.isTrue (DocumentTests.linkTargetExists (file parts[0]) parts[1]) $"a page and its heading: {runbook}"
     }
 
 let private metricsAddresses (dev: NodeProcess) =
-    [ for found in Regex.Matches(dev.Output, @":\d+ +http://(\S+:\d+)") -> found.Groups[1].Value ]
+    [ for regexMatch in Regex.Matches(dev.Output, @":\d+ +http://(\S+:\d+)") -> regexMatch.Groups[1].Value ]
 
 /// The type and each label of the metrics in the reference.
-let private promises (metrics: string) =
+let private metricContracts (metrics: string) =
     [ for row in Regex.Matches(metrics, @"^\| `(\w+)` \| (\w+) \| (?:`(\w+)`,? )*", RegexOptions.Multiline) do
           $"{row.Groups[1]}: {row.Groups[2]}"
 
           for label in row.Groups[3].Captures do
               $"{row.Groups[1]}: label {label}" ]
 
-let private listed =
+let private listing =
     onProcesses "the metrics of nodes match the baseline and the reference, and alerts use no others" (fun fleet ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites eu,us"
             use _ = dev
             stageTable scratch clients["8443"]
             let nodes = metricsAddresses dev
-            let! other = withEverything fleet
+            let! other = startWithAllFeatures fleet
             let! texts = Task.WhenAll [ metricsOf $"http://{nodes[0]}"; metricsOf $"http://{nodes[3]}"; metricsOf other.Rest ]
             let metrics = reference (List.ofArray texts)
-            Baseline.check "metrics" (promises metrics)
+            Baseline.check "metrics" (metricContracts metrics)
             let page = file "docs/reference/metrics.md"
             if Environment.GetEnvironmentVariable "REGATTA_TEST_WRITE_METRICS" = "1" then File.WriteAllText(page, metrics)
             Expect.equal (File.ReadAllText page) metrics "docs/reference/metrics.md is out of date: run with REGATTA_TEST_WRITE_METRICS=1"
@@ -150,7 +150,7 @@ let private monitored =
     testCaseTask "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun () ->
         task {
             Machine.needsCommand "monitoring" "prometheus"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites eu,us"
             use _ = dev
             stageTable scratch clients["8443"]
@@ -163,12 +163,12 @@ let private monitored =
                 "the command"
 
             let documented = List.zip [ "127.0.0.1:8446"; "127.0.0.1:8456"; "127.0.0.1:8466"; "127.0.0.1:8546" ] nodes
-            let adapt (text: string) (port: string, mine: string) = text.Replace(port, mine)
+            let adapt (text: string) (port: string, actualPort: string) = text.Replace(port, actualPort)
             let configuration = documented |> List.fold adapt (read "docs/monitoring/prometheus.yml")
-            let often = configuration.Replace("scrape_interval: 15s", "scrape_interval: 1s\n  evaluation_interval: 1s")
-            File.WriteAllText(scratch.Sub "prometheus.yml", often)
-            File.Copy(file "docs/monitoring/alerts.yaml", scratch.Sub "alerts.yaml")
-            use! prometheus = Prometheus.Start(scratch.Sub "prometheus.yml", scratch.Sub "prometheus")
+            let fastScrapeConfig = configuration.Replace("scrape_interval: 15s", "scrape_interval: 1s\n  evaluation_interval: 1s")
+            File.WriteAllText(scratch.PathOf "prometheus.yml", fastScrapeConfig)
+            File.Copy(file "docs/monitoring/alerts.yaml", scratch.PathOf "alerts.yaml")
+            use! prometheus = Prometheus.Start(scratch.PathOf "prometheus.yml", scratch.PathOf "prometheus")
             do! checkRules prometheus
             use client = new Client(clients["8443"], Launch.table)
 
@@ -178,19 +178,19 @@ let private monitored =
 
                 for expression in expressions do
                     do!
-                        prometheus.Until(
+                        prometheus.WaitUntil(
                             $"{dashboard.Name} has data for {expression}",
                             fun () ->
                                 task {
                                     let! _ = client.Put("key", "value")
                                     let! series = prometheus.Query expression
-                                    return series |> List.exists (fun one -> not (Double.IsNaN one.Sample))
+                                    return series |> List.exists (fun item -> not (Double.IsNaN item.Sample))
                                 }
                         )
 
             // How fast the disk is depends on what else this machine does.
             do!
-                prometheus.Until(
+                prometheus.WaitUntil(
                     "no alert is pending",
                     fun () ->
                         task {
@@ -203,28 +203,31 @@ let private monitored =
 let private rules =
     testCase "promtool accepts the alerts, and they fire in its tests" (fun () ->
         Machine.needsCommand "the test of the rules" "promtool"
-        use scratch = new Scratch()
-        File.Copy(file "docs/monitoring/alerts.yaml", scratch.Sub "alerts.yaml")
-        File.Copy(file "tests/Regatta.EndToEnd.Tests/Node/Metrics/alert-tests.yaml", scratch.Sub "alert-tests.yaml")
-        Machine.must "promtool" [ "check"; "config"; file "docs/monitoring/prometheus.yml" ] |> ignore
-        Machine.must "promtool" [ "test"; "rules"; scratch.Sub "alert-tests.yaml" ] |> ignore)
+        use scratch = new TempDirectory()
+        File.Copy(file "docs/monitoring/alerts.yaml", scratch.PathOf "alerts.yaml")
+        File.Copy(file "tests/Regatta.EndToEnd.Tests/Node/Metrics/alert-tests.yaml", scratch.PathOf "alert-tests.yaml")
+        Machine.runOrFail "promtool" [ "check"; "config"; file "docs/monitoring/prometheus.yml" ] |> ignore
+        Machine.runOrFail "promtool" [ "test"; "rules"; scratch.PathOf "alert-tests.yaml" ] |> ignore)
 
 let private schema =
     testCase "the dashboards match Grafana's published schema" (fun () ->
         Machine.needsCommand "Grafana's schema" "npm"
-        use scratch = new Scratch()
+        use scratch = new TempDirectory()
         let packages = [ "typescript@5.9.3"; "@grafana/schema@13.2.3" ]
-        Machine.must "npm" ([ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; scratch.Path ] @ packages) |> ignore
+
+        Machine.runOrFail "npm" ([ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; scratch.Path ] @ packages)
+        |> ignore
+
         let types = read "tests/Regatta.EndToEnd.Tests/Node/Metrics/dashboard.ts"
 
         let sources =
             [ for dashboard in dashboards () do
-                  let source = scratch.Sub(dashboard.Name.Replace(".json", ".ts"))
+                  let source = scratch.PathOf(dashboard.Name.Replace(".json", ".ts"))
                   File.WriteAllText(source, types + File.ReadAllText dashboard.FullName)
                   source ]
 
         let options = "--noEmit --strict --skipLibCheck --module esnext --moduleResolution bundler --target es2022".Split ' '
-        Machine.must (scratch.Sub "node_modules/.bin/tsc") (List.ofArray options @ sources) |> ignore)
+        Machine.runOrFail (scratch.PathOf "node_modules/.bin/tsc") (List.ofArray options @ sources) |> ignore)
 
 let private tiles =
     testCase "the tiles of the dashboards show the present, not the last value of a node that is gone" (fun () ->
@@ -236,4 +239,4 @@ let private tiles =
                     Expect.stringContains (panel.GetRawText()) "\"instant\": true" "an instant query")
 
 let tests =
-    testList "monitoring" [ Tier.medium rules; Tier.medium listed; Tier.medium monitored; Tier.medium schema; tiles ]
+    testList "monitoring" [ Tier.medium rules; Tier.medium listing; Tier.medium monitored; Tier.medium schema; tiles ]

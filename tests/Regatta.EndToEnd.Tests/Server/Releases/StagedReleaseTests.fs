@@ -12,7 +12,7 @@ open Regatta.Testing.Sites
 
 /// nginx with a server block that `regatta sync --exec` keeps up to date from the table `default`.
 type private SyncedNginx(endpoint: string) =
-    let scratch = new Scratch()
+    let scratch = new TempDirectory()
     let ports = Ports.Take()
     let http = new HttpClient(new SocketsHttpHandler(UseProxy = false))
     let file (name: string) = Path.Join(scratch.Path, name)
@@ -27,58 +27,58 @@ type private SyncedNginx(endpoint: string) =
           $"server {{ listen 127.0.0.1:{ports.Base}; include live/site.conf; }} }}" ]
 
     do File.WriteAllLines(file "nginx.conf", configuration)
-    let sync = new Background(Build.regatta, [ "sync"; "--endpoints"; endpoint; file "live"; "--exec"; hook ])
-    let owned = ResizeArray<IDisposable> [ scratch :> IDisposable; ports; http; sync ]
+    let sync = new BackgroundProcess(Build.regatta, [ "sync"; "--endpoints"; endpoint; file "live"; "--exec"; hook ])
+    let disposables = ResizeArray<IDisposable> [ scratch :> IDisposable; ports; http; sync ]
 
     member _.Address = $"127.0.0.1:{ports.Base}"
 
     /// Every configuration that the hook has run on.
-    member _.Seen = File.ReadAllLines(file "seen") |> List.ofArray |> List.distinct
+    member _.SeenConfigs = File.ReadAllLines(file "seen") |> List.ofArray |> List.distinct
 
-    member _.Receives(site: string) =
+    member _.WaitForConfig(site: string) =
         let live = file "live/site.conf"
-        sync.Until(site, fun () -> File.Exists live && File.ReadAllText(live).Trim() = site)
+        sync.WaitUntil(site, fun () -> File.Exists live && File.ReadAllText(live).Trim() = site)
 
-    member server.Serves(text: string) =
+    member server.WaitUntilServes(text: string) =
         let answers () =
             use reply = http.GetAsync($"http://{server.Address}").GetAwaiter().GetResult()
             reply.Content.ReadAsStringAsync().GetAwaiter().GetResult().Trim() = text
 
-        sync.Until(text, answers)
+        sync.WaitUntil(text, answers)
 
     /// Completes when sync, which repeats a failed hook, has reloaded nginx.
     member _.Start() =
         File.Delete(file "reloaded")
-        owned.Add(new Background("nginx", arguments))
-        sync.Until("a reload", fun () -> File.Exists(file "reloaded"))
+        disposables.Add(new BackgroundProcess("nginx", arguments))
+        sync.WaitUntil("a reload", fun () -> File.Exists(file "reloaded"))
 
     member _.Stop() =
-        Machine.must "nginx" (arguments @ [ "-s"; "stop" ]) |> ignore
+        Machine.runOrFail "nginx" (arguments @ [ "-s"; "stop" ]) |> ignore
         Polling.until "the end of nginx" (fun () -> not (File.Exists(file "pid")))
 
     interface IDisposable with
-        member _.Dispose() = Seq.rev owned |> Seq.iter _.Dispose()
+        member _.Dispose() = Seq.rev disposables |> Seq.iter _.Dispose()
 
 /// The answer is also a metric, so Prometheus can scrape it.
-let private serving (version: int) = $"return 200 'version {version}\\n';"
+let private configFor (version: int) = $"return 200 'version {version}\\n';"
 
-let private startPrometheus (scratch: Scratch) (rings: (string * SyncedNginx) list) =
+let private startPrometheus (scratch: TempDirectory) (rings: (string * SyncedNginx) list) =
     let targets =
         [ for ring, server in rings -> $"{{ targets: ['{server.Address}'], labels: {{ ring: {ring} }} }}" ]
         |> String.concat ", "
 
-    let file = scratch.Sub "prometheus.yml"
+    let file = scratch.PathOf "prometheus.yml"
     File.WriteAllText(file, $"scrape_configs: [{{ job_name: nginx, scrape_interval: 2s, static_configs: [{targets}] }}]")
-    Prometheus.Start(file, scratch.Sub "prometheus")
+    Prometheus.Start(file, scratch.PathOf "prometheus")
 
 let private untilUp (prometheus: Prometheus) (servers: int) =
-    let holds () =
+    let condition () =
         task {
             let! up = prometheus.Query "up == 1"
             return up.Length = servers
         }
 
-    prometheus.Until($"{servers} servers are up", holds)
+    prometheus.WaitUntil($"{servers} servers are up", condition)
 
 let private plan (prometheus: Prometheus) =
     [ "rings: [{ name: canary, sites: [lab], bake: 10s }, { name: world }]"
@@ -95,25 +95,25 @@ let private realPrograms =
     Case.ofTask "nginx and Prometheus stop bad releases, retries are refused, and a rollback completes while nginx is down" (fun () ->
         task {
             List.iter (Machine.needsCommand "a release to real programs") [ "nginx"; "prometheus" ]
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let! dev, ports = DocumentTests.startDev scratch "regatta dev --sites eu,lab --nodes 1"
             use _ = dev
             let endpoints = [ for port in [ "8443"; "8453" ] -> $"127.0.0.1:{ports[port]}" ]
             let expect = expectAt endpoints[0]
-            let files, planFile = Directory.CreateDirectory(scratch.Sub "files").FullName, scratch.Sub "plan.yaml"
+            let files, planFile = Directory.CreateDirectory(scratch.PathOf "files").FullName, scratch.PathOf "plan.yaml"
 
             let apply (site: string) =
                 File.WriteAllLines(Path.Join(files, "site.conf"), [ site ])
                 $"apply {files} --yes"
 
             let release site = apply site + " --release --wait"
-            expect 0 "" (apply (serving 1))
+            expect 0 "" (apply (configFor 1))
             use world = new SyncedNginx(endpoints[0])
             use canary = new SyncedNginx(endpoints[1])
             use! prometheus = startPrometheus scratch [ "canary", canary; "world", world ]
 
             for server in [ canary; world ] do
-                do! server.Receives(serving 1)
+                do! server.WaitForConfig(configFor 1)
                 do! server.Start()
 
             do! untilUp prometheus 2
@@ -124,14 +124,14 @@ let private realPrograms =
             for site, reason in [ "retrun 200;", "1 rejected"; "return 502;", canary.Address ] do
                 expect 1 reason (release site)
                 expect 6 reason (release site)
-                do! canary.Receives(serving 1)
-                do! canary.Serves "version 1"
+                do! canary.WaitForConfig(configFor 1)
+                do! canary.WaitUntilServes "version 1"
                 do! untilUp prometheus 2
 
-            expect 0 "" (release (serving 2))
+            expect 0 "" (release (configFor 2))
 
             for server in [ canary; world ] do
-                do! server.Serves "version 2"
+                do! server.WaitUntilServes "version 2"
                 do! server.Stop()
 
             do! untilUp prometheus 0
@@ -140,20 +140,25 @@ let private realPrograms =
             expect 0 "nothing to roll back" "release rollback default --yes"
 
             for server in [ canary; world ] do
-                do! server.Receives(serving 1)
+                do! server.WaitForConfig(configFor 1)
                 do! server.Start()
-                do! server.Serves "version 1"
+                do! server.WaitUntilServes "version 1"
 
-            expect 6 "was rolled back" (release (serving 2))
-            Expect.equal canary.Seen [ serving 1; "retrun 200;"; "return 502;"; serving 2 ] "the configurations in the first ring"
-            Expect.equal world.Seen [ serving 1; serving 2 ] "the configurations in the last ring"
+            expect 6 "was rolled back" (release (configFor 2))
+
+            Expect.equal
+                canary.SeenConfigs
+                [ configFor 1; "retrun 200;"; "return 502;"; configFor 2 ]
+                "the configurations in the first ring"
+
+            Expect.equal world.SeenConfigs [ configFor 1; configFor 2 ] "the configurations in the last ring"
         })
 
 /// The options of a site with TLS. All sites share one CA.
-let private withTls (scratch: Scratch) (name: string) =
-    let file (name: string) = Path.Join(scratch.Sub "certs", name)
+let private withTls (scratch: TempDirectory) (name: string) =
+    let file (name: string) = Path.Join(scratch.PathOf "certs", name)
 
-    Machine.must Build.regatta [ "certs"; "create"; "--dir"; file ""; "--nodes"; $"{name}+127.0.0.1"; "--site"; name ]
+    Machine.runOrFail Build.regatta [ "certs"; "create"; "--dir"; file ""; "--nodes"; $"{name}+127.0.0.1"; "--site"; name ]
     |> ignore
 
     [ "--tls.cert"; file $"{name}.crt"; "--tls.key"; file $"{name}.key"; "--tls.ca"; file "ca.crt" ] @ named name
@@ -171,7 +176,7 @@ let private securedTutorial =
     Case.ofTask "the commands of docs/tutorials/staged-release.md work with TLS and only the rights that it names" (fun () ->
         task {
             let page = "docs/tutorials/staged-release.md"
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             use fleet = Fleet.Real OwnProcesses
             let! eu = fleet.Leader(withTls scratch "eu")
             let! us = fleet.Follower(eu, withTls scratch "us")

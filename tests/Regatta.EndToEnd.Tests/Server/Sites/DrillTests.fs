@@ -24,8 +24,10 @@ type private Drill =
     | CutOff
     | KilledWhileHandingOver
 
-let private patience = TimeSpan.FromSeconds 60.0
-let private aWhile (draw: Random) (most: int) = Task.Delay(TimeSpan.FromMilliseconds(float (draw.Next most)), TimeProvider.System)
+let private timeout = TimeSpan.FromSeconds 60.0
+
+let private randomDelay (random: Random) (maxMs: int) =
+    Task.Delay(TimeSpan.FromMilliseconds(float (random.Next maxMs)), TimeProvider.System)
 
 /// A site of one node, which other sites reach through a link.
 type private Site(name: string, node: Node) =
@@ -37,42 +39,42 @@ type private Site(name: string, node: Node) =
     /// The writes that the site has given up, and what it keeps of them on disk.
     member _.Surplus() =
         task {
-            let former =
+            let quarantined =
                 match DirectoryInfo(Path.Combine(node.Data, "quarantine")) with
-                | kept when kept.Exists ->
-                    [ for group in kept.GetDirectories() do
+                | directory when directory.Exists ->
+                    [ for group in directory.GetDirectories() do
                           let states = Path.Combine(group.FullName, "states")
                           if Directory.Exists states && Directory.GetDirectories(states).Length > 0 then group ]
                 | _ -> []
 
             let! writes = client.Surplus()
-            return writes, former
+            return writes, quarantined
         }
 
     interface IDisposable with
         member _.Dispose() = (client :> IDisposable).Dispose()
 
 /// What clients know about their writes. Each write has a key of its own.
-type private Account() =
+type private WriteLedger() =
     let acknowledged = Dictionary<string, int64>()
     let mutable number = 0
 
     /// Writes at a site until cancelled. Returns how long the slowest acknowledged write took.
-    member _.Write(site: Site, ending: CancellationToken) =
+    member _.Write(site: Site, cancellation: CancellationToken) =
         task {
             let mutable slowest = TimeSpan.Zero
 
-            while not ending.IsCancellationRequested do
+            while not cancellation.IsCancellationRequested do
                 let key = $"{site.Name}-{Interlocked.Increment &number}"
-                let since = Stopwatch.StartNew()
+                let stopwatch = Stopwatch.StartNew()
 
                 try
                     let! revision = site.Client.Put(key, "v")
-                    slowest <- max slowest since.Elapsed
+                    slowest <- max slowest stopwatch.Elapsed
                     lock acknowledged (fun () -> acknowledged.Add(key, revision))
                 with :? RpcException ->
                     // The site is down, or does not reach the leader site.
-                    do! Task.Delay(Readers.pause, TimeProvider.System)
+                    do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
             return slowest
         }
@@ -82,17 +84,17 @@ type private Account() =
     /// The writes that are neither in the table nor among those that a site has given up, or are there with another revision.
     member _.Missing(table: TableState, surplus: Dictionary<string, int64>) =
         [ for KeyValue(key, revision) in acknowledged do
-              let kept = table.Keys.TryFind key |> Option.map _.Modified
+              let tableRevision = table.Keys.TryFind key |> Option.map _.Modified
 
-              let given = if surplus.ContainsKey key then Some surplus[key] else None
+              let surplusRevision = if surplus.ContainsKey key then Some surplus[key] else None
 
-              match kept, given with
+              match tableRevision, surplusRevision with
               | Some at, None when at = revision -> ()
               | None, Some at when at = revision -> ()
-              | _ -> $"{key} at revision {revision}: in the table %A{kept}, given up %A{given}" ]
+              | _ -> $"{key} at revision {revision}: in the table %A{tableRevision}, given up %A{surplusRevision}" ]
 
-type private Drills(sites: Site list, draw: Random) =
-    let account = Account()
+type private DrillRunner(sites: Site list, random: Random) =
+    let ledger = WriteLedger()
     let surplus = Dictionary<string, int64>()
     let mutable count = 0
     let mutable leader = sites.Head
@@ -100,65 +102,65 @@ type private Drills(sites: Site list, draw: Random) =
     let waits = List<TimeSpan>()
     let takeovers = List<TimeSpan>()
 
-    let fail what : 'a =
+    let fail description : 'a =
         let outputs = sites |> List.map (fun site -> $"--- {site.Name} printed last:{Environment.NewLine}{site.Node.Log}")
-        failtest (String.concat Environment.NewLine ($"{what} (seed {Seed.current})" :: outputs))
+        failtest (String.concat Environment.NewLine ($"{description} (seed {Seed.current})" :: outputs))
 
     /// Repeats a question until there is an answer.
-    let until (what: unit -> string) (ask: unit -> Task<'a option>) =
+    let until (description: unit -> string) (poll: unit -> Task<'a option>) =
         task {
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let mutable answer = None
 
             while Option.isNone answer do
-                let! next = ask ()
+                let! next = poll ()
                 answer <- next
-                if next.IsNone && since.Elapsed > patience then fail $"after {patience}: {what ()}"
-                if next.IsNone then do! Task.Delay(Readers.pause, TimeProvider.System)
+                if next.IsNone && stopwatch.Elapsed > timeout then fail $"after {timeout}: {description ()}"
+                if next.IsNone then do! Task.Delay(Readers.retryDelay, TimeProvider.System)
 
             return answer.Value
         }
 
     let promote (site: Site) force =
         task {
-            let since = Stopwatch.StartNew()
+            let stopwatch = Stopwatch.StartNew()
             let! _ = site.Client.Promote force
             leader <- site
-            return since.Elapsed
+            return stopwatch.Elapsed
         }
 
     let takeOver (next: Site) =
         task {
             let! time = promote next true
             takeovers.Add time
-            do! aWhile draw 300
+            do! randomDelay random 300
         }
 
     let run drill (next: Site) =
         task {
-            let former = leader
+            let formerLeader = leader
 
             match drill with
             | Planned ->
                 let! time = promote next false
                 handovers.Add time
             | Killed ->
-                do! former.Node.Process.Kill()
+                do! formerLeader.Node.Process.Kill()
                 do! takeOver next
-                former.Node.Launch()
+                formerLeader.Node.Launch()
             | Paused ->
-                former.Node.Process.Pause()
+                formerLeader.Node.Process.Pause()
                 do! takeOver next
-                former.Node.Process.Resume()
+                formerLeader.Node.Process.Resume()
             | CutOff ->
-                former.Node.Link.Close()
-                do! aWhile draw 300
+                formerLeader.Node.Link.Close()
+                do! randomDelay random 300
                 do! takeOver next
-                former.Node.Reconnect()
+                formerLeader.Node.Reconnect()
             | KilledWhileHandingOver ->
                 let handover = next.Client.Promote false
-                do! aWhile draw 60
-                do! former.Node.Process.Kill()
+                do! randomDelay random 60
+                do! formerLeader.Node.Process.Kill()
 
                 try
                     let! _ = handover
@@ -166,14 +168,14 @@ type private Drills(sites: Site list, draw: Random) =
                 with :? RpcException ->
                     do! takeOver next
 
-                former.Node.Launch()
+                formerLeader.Node.Launch()
         }
 
     /// All sites have the same history and content. Returns the table.
     let converge () =
         task {
             for site in sites do
-                do! site.Node.Ready()
+                do! site.Node.WaitForReady()
 
             let mutable last = []
 
@@ -189,7 +191,7 @@ type private Drills(sites: Site list, draw: Random) =
             return! sites.Head.Client.Dump()
         }
 
-    let audit what (table: TableState) =
+    let audit description (table: TableState) =
         task {
             let mutable missing = []
 
@@ -197,20 +199,22 @@ type private Drills(sites: Site list, draw: Random) =
                 // A site moves its former state after it was replaced.
                 until
                     (fun () ->
-                        String.concat Environment.NewLine ($"{what}: acknowledged writes without account:" :: List.truncate 10 missing))
+                        String.concat
+                            Environment.NewLine
+                            ($"{description}: acknowledged writes without account:" :: List.truncate 10 missing))
                     (fun () ->
                         task {
-                            let! given = sites |> List.map (fun site -> site.Surplus()) |> Task.WhenAll
+                            let! surplusWrites = sites |> List.map (fun site -> site.Surplus()) |> Task.WhenAll
 
-                            for writes, former in given do
+                            for writes, quarantined in surplusWrites do
                                 for key, revision in writes do
                                     surplus[key] <- revision
 
                                 // As an operator does who has seen it.
-                                for directory in former do
+                                for directory in quarantined do
                                     directory.Delete true
 
-                            missing <- account.Missing(table, surplus)
+                            missing <- ledger.Missing(table, surplus)
                             return if missing.IsEmpty then Some() else None
                         })
         }
@@ -218,30 +222,30 @@ type private Drills(sites: Site list, draw: Random) =
     member _.Run(drill: Drill) =
         task {
             let others = sites |> List.except [ leader ]
-            let next = others[draw.Next others.Length]
+            let next = others[random.Next others.Length]
             count <- count + 1
-            let what = $"drill {count}: %A{drill}, from {leader.Name} to {next.Name}"
-            use ending = new CancellationTokenSource()
-            let writers = sites |> List.map (fun site -> account.Write(site, ending.Token))
-            do! aWhile draw 300
+            let description = $"drill {count}: %A{drill}, from {leader.Name} to {next.Name}"
+            use cancellation = new CancellationTokenSource()
+            let writers = sites |> List.map (fun site -> ledger.Write(site, cancellation.Token))
+            do! randomDelay random 300
             do! run drill next
-            do! aWhile draw 300
-            ending.Cancel()
+            do! randomDelay random 300
+            cancellation.Cancel()
             let! slowest = Task.WhenAll writers
             if drill = Planned then waits.Add(Array.max slowest)
             let! table = converge ()
-            do! audit what table
+            do! audit description table
         }
 
-    member _.Text =
-        let most (times: List<TimeSpan>) = if times.Count = 0 then 0.0 else (Seq.max times).TotalSeconds
+    member _.Summary =
+        let maxOf (times: List<TimeSpan>) = if times.Count = 0 then 0.0 else (Seq.max times).TotalSeconds
 
-        $"{count} drills: {account.Count} acknowledged writes, 0 without account; planned in at most {most handovers:f2} s, "
-        + $"the slowest write took {most waits:f2} s; after a disaster in at most {most takeovers:f2} s"
+        $"{count} drills: {ledger.Count} acknowledged writes, 0 without account; planned in at most {maxOf handovers:f2} s, "
+        + $"the slowest write took {maxOf waits:f2} s; after a disaster in at most {maxOf takeovers:f2} s"
 
 let private drills count (fleet: Fleet) =
     task {
-        let draw = Random Seed.current
+        let random = Random Seed.current
         let! leader = fleet.Leader(named "first")
         let! followers = Task.WhenAll [ for name in [ "second"; "third" ] -> fleet.Follower(leader, named name) ]
         use first = new Site("first", leader)
@@ -250,18 +254,18 @@ let private drills count (fleet: Fleet) =
         let sites = [ first; second; third ]
 
         for site in sites do
-            do! site.Client.Await 0L
+            do! site.Client.WaitForRevision 0L
 
-        let drills = Drills(sites, draw)
+        let drills = DrillRunner(sites, random)
         // Each kind as often as the others, and first planned ones, after which all sites know each other.
         let kinds = [ Planned; Killed; Paused; CutOff; KilledWhileHandingOver ]
         let order = [| for number in 0 .. count - 1 -> kinds[number % kinds.Length] |]
-        draw.Shuffle order
+        random.Shuffle order
 
         for drill in Seq.append [ Planned; Planned ] order do
             do! drills.Run drill
 
-        Report.fact drills.Text
+        Report.record drills.Summary
     }
 
 let tests =

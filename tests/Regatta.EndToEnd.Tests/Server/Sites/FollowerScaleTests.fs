@@ -11,22 +11,22 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private patience = TimeSpan.FromMinutes 5.0
+let private timeout = TimeSpan.FromMinutes 5.0
 
 /// A put of half a MiB that does not compress.
-let private put (key: string) (draw: Random) =
-    let value = Google.Protobuf.ByteString.CopyFrom(Noise.bytes (draw.Next()) (512 <<< 10))
+let private put (key: string) (random: Random) =
+    let value = Google.Protobuf.ByteString.CopyFrom(Noise.bytes (random.Next()) (512 <<< 10))
     Regatta.Protocol.V1.PutRequest(Table = bytes Launch.table, Key = bytes key, Value = value)
 
-let private begun (relay: Relay) =
+let private waitForTransferStart (relay: Relay) =
     task {
-        while relay.Carried < 1_000_000L do
+        while relay.DownstreamBytes < 1_000_000L do
             do! Task.Delay(TimeSpan.FromMilliseconds 1.0, TimeProvider.System)
     }
 
 /// The size of each snapshot that the node began to fetch, as it printed them.
-let private fetches (node: NodeProcess) =
-    [ for found in Regex.Matches(node.Output, @"fetching snapshot .* files, (\d+) bytes") -> int64 found.Groups[1].Value ]
+let private snapshotSizes (node: NodeProcess) =
+    [ for regexMatch in Regex.Matches(node.Output, @"fetching snapshot .* files, (\d+) bytes") -> int64 regexMatch.Groups[1].Value ]
 
 /// The files of the table go through a link that breaks once, in their midst.
 let private wholeState =
@@ -34,14 +34,14 @@ let private wholeState =
         task {
             use fleet = Fleet.Real OwnProcesses
             let megabytes = Scale.pick 20 1024
-            let draw = Random Seed.current
+            let random = Random Seed.current
             let! leader = fleet.Leader [ "--changelog.max-count"; "2" ]
             let relay = leader.Link.Relay
-            use writer = new Client(leader.Ports.Clients, Launch.table, patience)
+            use writer = new Client(leader.Ports.Clients, Launch.table, timeout)
             let mutable revision = 0L
 
             for number in 0 .. (2 * megabytes) - 1 do
-                let! reply = writer.Kv.PutAsync(put $"big{number:d5}" draw, patiently ())
+                let! reply = writer.Kv.PutAsync(put $"big{number:d5}" random, withTestTimeout ())
                 revision <- int64 reply.Header.Revision
 
             let oldest () =
@@ -54,8 +54,8 @@ let private wholeState =
             let mutable first = 1UL
 
             while first < uint64 revision - 1UL do
-                let! found = oldest ()
-                first <- found
+                let! actual = oldest ()
+                first <- actual
 
             let bytes = int64 megabytes * 1024L * 1024L
             let mutable later = 0
@@ -63,7 +63,7 @@ let private wholeState =
             // The connection that the files come over breaks; those before it carry little.
             relay.CutAfter(
                 Some(fun () ->
-                    if relay.Carried < bytes / 2L then
+                    if relay.DownstreamBytes < bytes / 2L then
                         int (bytes * 3L / 4L)
                     else
                         Interlocked.Increment &later |> ignore
@@ -72,23 +72,23 @@ let private wholeState =
 
             let follower = fleet.FollowerSite([ leader ], 1, []).Head
             follower.Launch()
-            do! begun relay
-            let since = Stopwatch.StartNew()
-            use reader = new Client(follower.Ports.Clients, Launch.table, patience)
-            do! reader.Await revision
-            let time = since.Elapsed
-            let carried = relay.Carried
-            let! there = writer.Hashes()
-            let! here = reader.Hashes()
-            Expect.equal here.Nodes[0].Hash there.Nodes[0].Hash "the same table"
-            Expect.equal here.Nodes[0].ChainHash there.Nodes[0].ChainHash "the same history"
+            do! waitForTransferStart relay
+            let stopwatch = Stopwatch.StartNew()
+            use reader = new Client(follower.Ports.Clients, Launch.table, timeout)
+            do! reader.WaitForRevision revision
+            let time = stopwatch.Elapsed
+            let carried = relay.DownstreamBytes
+            let! leaderHashes = writer.Hashes()
+            let! followerHashes = reader.Hashes()
+            Expect.equal followerHashes.Nodes[0].Hash leaderHashes.Nodes[0].Hash "the same table"
+            Expect.equal followerHashes.Nodes[0].ChainHash leaderHashes.Nodes[0].ChainHash "the same history"
             Expect.isGreaterThan later 0 "the link broke, and the node connected again"
             // More than the table: its files also hold records that are compacted later.
-            let size = Expect.wantSome (List.tryExactlyOne (fetches follower.Process)) "one snapshot was fetched"
+            let size = Expect.wantSome (List.tryExactlyOne (snapshotSizes follower.Process)) "one snapshot was fetched"
             Expect.isGreaterThanOrEqual size bytes "it has the whole table"
             Expect.isLessThan carried (size * 5L / 4L) "it was not begun anew"
 
-            Report.fact
+            Report.record
                 $"a table of {megabytes} MiB as a whole: {carried / 1_000_000L} MB came over the link for a snapshot of {size / 1_000_000L} MB, and the link broke once; readable {time.TotalSeconds:f2} s after the first MB, {float size / 1e6 / time.TotalSeconds:f0} MB/s"
 
             let! _ = leader.Process.Terminate(TimeSpan.FromSeconds 30.0)

@@ -27,33 +27,35 @@ type private Fault =
     | LeaveBehind
 
 /// Mostly disconnections, which are quick.
-let private byLog = [ KillPuller; KillLeaderNode; MovePuller; CutLinks; CutLinks; CutLinks; CutLinks; KillPuller; CutLinks ]
+let private logFaults =
+    [ KillPuller; KillLeaderNode; MovePuller; CutLinks; CutLinks; CutLinks; CutLinks; KillPuller; CutLinks ]
 
 /// Faults after a long disconnection occur while a snapshot is fetched.
-let private byState = [ KillPuller; CutLinks; KillLeaderNode; CutLinks; MovePuller; KillFollowers; CutLinks ]
+let private snapshotFaults = [ KillPuller; CutLinks; KillLeaderNode; CutLinks; MovePuller; KillFollowers; CutLinks ]
 
-let private aWhile (draw: Random) (most: int) = Task.Delay(TimeSpan.FromMilliseconds(float (draw.Next most)), TimeProvider.System)
+let private randomDelay (random: Random) (maxMs: int) =
+    Task.Delay(TimeSpan.FromMilliseconds(float (random.Next maxMs)), TimeProvider.System)
 
-let private killed (site: Site) (draw: Random) (nodes: int list) =
+let private killAndRestart (site: Site) (random: Random) (nodes: int list) =
     task {
         do! site.Kill nodes
-        do! aWhile draw 500
+        do! randomDelay random 500
 
         for index in nodes do
             site.Start index
     }
 
-let private inflict (sites: TwoSites) (draw: Random) fault =
+let private injectFault (sites: TwoSites) (random: Random) fault =
     task {
         match fault with
         | KillPuller ->
             let! puller = sites.Follower.Leader()
-            do! killed sites.Follower draw [ puller ]
-        | KillFollowers -> do! killed sites.Follower draw Site.All
-        | KillLeaderNode -> do! killed sites.Leader draw [ draw.Next 3 ]
+            do! killAndRestart sites.Follower random [ puller ]
+        | KillFollowers -> do! killAndRestart sites.Follower random Site.All
+        | KillLeaderNode -> do! killAndRestart sites.Leader random [ random.Next 3 ]
         | MovePuller ->
             let! puller = sites.Follower.Leader()
-            let target = List.item (draw.Next 2) (Site.Except puller)
+            let target = List.item (random.Next 2) (Site.Except puller)
 
             try
                 let! _ = sites.Follower.Clients[puller].MoveLeader(target + 1)
@@ -63,30 +65,30 @@ let private inflict (sites: TwoSites) (draw: Random) fault =
                 ()
         | CutLinks ->
             for link in sites.Links do
-                link.CutAtRandom(draw, 30_000)
-                link.Break()
+                link.CutAtRandom(random, 30_000)
+                link.ResetConnections()
 
-            do! aWhile draw 300
+            do! randomDelay random 300
 
             for link in sites.Links do
                 link.CutAfter None
-                link.Break()
+                link.ResetConnections()
         | LeaveBehind ->
             // Otherwise it would need another snapshot while it still fetches one.
-            if draw.Next 3 > 0 then do! sites.Until Follows
-            sites.Part()
+            if random.Next 3 > 0 then do! sites.Until Follows
+            sites.Disconnect()
             do! sites.Until IsLeftBehind
-            sites.Join()
+            sites.Reconnect()
 
-        do! aWhile draw 200
+        do! randomDelay random 200
     }
 
 /// Injects faults under load, repeatedly. After each repetition both sites must reach the same history. `before`: how many revisions of the
 /// histories are compared.
-let private weather what options (rounds: int) before (faultsOf: int -> Random -> Fault list) =
+let private faultScheduleTest description options (rounds: int) before (faultsOf: int -> Random -> Fault list) =
     task {
         use sites = new TwoSites(options)
-        let draw = Random Seed.current
+        let random = Random Seed.current
         do! sites.Leader.StartAll()
         do! sites.Follower.StartAll()
         let load = SiteLoad(sites.Leader, size, 2)
@@ -94,35 +96,35 @@ let private weather what options (rounds: int) before (faultsOf: int -> Random -
         let mutable longest = TimeSpan.Zero
 
         for number in 1..rounds do
-            let faults = faultsOf number draw
+            let faults = faultsOf number random
             do! load.Begin 50
 
             for fault in faults do
-                do! inflict sites draw fault
+                do! injectFault sites random fault
                 count <- count + 1
                 // Find the puller now: it may be another one at the end.
-                sites.States |> ignore
+                sites.InstalledSnapshots |> ignore
 
-            do! sites.Leader.Ready()
-            do! sites.Follower.Ready()
-            do! load.More 50
-            do! load.Settle $"after %A{faults}"
-            let! time = sites.Converge(draw, before)
+            do! sites.Leader.WaitUntilReady()
+            do! sites.Follower.WaitUntilReady()
+            do! load.WaitForWrites 50
+            do! load.StopAndVerify $"after %A{faults}"
+            let! time = sites.Converge(random, before)
             longest <- max longest time
-            let states = sites.States
+            let states = sites.InstalledSnapshots
 
             if number % 10 = 0 then
-                printfn $"%s{what}, after {number} of {rounds} rounds with seed {Seed.current}: {count} faults, {states} snapshots"
+                printfn $"%s{description}, after {number} of {rounds} rounds with seed {Seed.current}: {count} faults, {states} snapshots"
 
-        Report.fact
-            $"%s{what}: {count} faults, {sites.States} snapshots installed at least, converged {rounds} times with equal histories and data on all six nodes, within {longest.TotalSeconds:f2} s; {load.Text}"
+        Report.record
+            $"%s{description}: {count} faults, {sites.InstalledSnapshots} snapshots installed at least, converged {rounds} times with equal histories and data on all six nodes, within {longest.TotalSeconds:f2} s; {load.Summary}"
 
-        return sites.States
+        return sites.InstalledSnapshots
     }
 
-let private shuffled (draw: Random) faults =
+let private shuffled (random: Random) faults =
     let faults = Array.ofList faults
-    draw.Shuffle faults
+    random.Shuffle faults
     List.ofArray faults
 
 let private survives =
@@ -130,29 +132,29 @@ let private survives =
         "of three nodes converges, with every revision once and in order, while its puller and the leader site's nodes are killed and its links are cut"
         (fun () ->
             task {
-                let faults number draw = shuffled draw (if number % 3 = 0 then KillFollowers :: byLog else byLog)
-                let! _ = weather "follower site of three" [] (Scale.pick 1 112) Int64.MaxValue faults
+                let faults number random = shuffled random (if number % 3 = 0 then KillFollowers :: logFaults else logFaults)
+                let! _ = faultScheduleTest "follower site of three" [] (Scale.pick 1 112) Int64.MaxValue faults
                 ()
             })
 
 let private returns =
     Case.ofLongTask "of three nodes that repeatedly needs snapshots converges while its nodes are killed and its links are cut" (fun () ->
         task {
-            let faults _ draw = shuffled draw byState |> List.collect (fun fault -> [ LeaveBehind; fault ])
+            let faults _ random = shuffled random snapshotFaults |> List.collect (fun fault -> [ LeaveBehind; fault ])
             let rounds = Scale.pick 1 10
             // Compares the histories at the revisions that the leader site still has.
-            let! states = weather "follower site of three, left behind" [ "--changelog.max-count"; "100" ] rounds 50L faults
+            let! states = faultScheduleTest "follower site of three, left behind" [ "--changelog.max-count"; "100" ] rounds 50L faults
             Expect.isGreaterThanOrEqual states rounds "snapshots that replaced the table's state"
         })
 
 let private until (follower: Client) state =
     task {
-        let mutable there = false
+        let mutable isReached = false
 
-        while not there do
+        while not isReached do
             let! following = follower.Following()
-            there <- following.State = state
-            if not there then do! Task.Delay(Readers.pause, TimeProvider.System)
+            isReached <- following.State = state
+            if not isReached then do! Task.Delay(Readers.retryDelay, TimeProvider.System)
     }
 
 let private adopts =
@@ -161,7 +163,7 @@ let private adopts =
         (fun () ->
             task {
                 use sites = new TwoSites([])
-                let copyTo suffix (path: string) = Machine.must "cp" [ "-a"; path; path + suffix ] |> ignore
+                let copyTo suffix (path: string) = Machine.runOrFail "cp" [ "-a"; path; path + suffix ] |> ignore
 
                 let put number =
                     task {
@@ -172,12 +174,12 @@ let private adopts =
                 do! sites.Leader.StartAll()
                 do! sites.Follower.StartAll()
                 do! put 1
-                do! sites.Leaderless(List.iter (copyTo "-then"))
+                do! sites.WithLeaderSiteDown(List.iter (copyTo "-then"))
                 do! put 2
                 let! _ = sites.Converge(Random Seed.current, 1L)
 
                 do!
-                    sites.Leaderless(
+                    sites.WithLeaderSiteDown(
                         List.iter (fun path ->
                             Directory.Delete(path, true)
                             Directory.Move(path + "-then", path))
@@ -188,30 +190,30 @@ let private adopts =
                 let! puller = sites.Follower.Leader()
                 let other = sites.Follower.Clients[(Site.Except puller).Head]
                 do! until other Following.Types.State.Fenced
-                let! given = other.Adopt()
-                Expect.equal given.Header.Revision 2UL "what is given up"
+                let! adoption = other.Adopt()
+                Expect.equal adoption.Header.Revision 2UL "what is given up"
                 let! _ = sites.Converge(Random Seed.current, 1L)
                 let! dump = other.Dump()
                 Expect.equal (dump.Keys |> Map.toList |> List.map fst) [ "key1"; "key3"; "key4" ] "the leader site's"
             })
 
 let private handsOver =
-    drill "whose puller alone loses the connection to the leader site continues with another puller" (fun fleet ->
+    onRealNodes "whose puller alone loses the connection to the leader site continues with another puller" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             use client = Rounds.client leader.Ports
             let links = [ for _ in Site.All -> fleet.Link() ]
-            links |> List.iter _.LeadTo(Some leader.Ports.Replication)
+            links |> List.iter _.ForwardTo(Some leader.Ports.Replication)
             use site = new Site([], upstreamOf = (fun index -> links[index].Address), hosting = InProcess)
             do! site.StartAll()
             let! puller = site.Leader()
             let other = (Site.Except puller).Head
             let! revision = client.Put("before", "it")
             use reader = new Client(site.Port other, Launch.table)
-            do! reader.Await revision
+            do! reader.WaitForRevision revision
             links[puller].Close()
             let! revision = client.Put("behind", "it")
-            do! reader.Await revision
+            do! reader.WaitForRevision revision
             let! successor = site.Leader()
             Expect.notEqual successor puller "another node pulls"
             // Also what the catalogue tells comes by another way.

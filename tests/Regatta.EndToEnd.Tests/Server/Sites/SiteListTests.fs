@@ -11,11 +11,11 @@ type private SiteReport = V1Ext.SiteReport
 
 let private sitesAt (node: Node) () =
     task {
-        let! reply = V1Ext.Site.SiteClient(node.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
+        let! reply = V1Ext.Site.SiteClient(node.V1).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
         return List.ofSeq reply.Sites
     }
 
-let private until (node: Node) what (holds: SiteReport list -> bool) = eventually what holds (sitesAt node)
+let private until (node: Node) description (condition: SiteReport list -> bool) = eventually description condition (sitesAt node)
 
 let private problems =
     Case.ofTask "has the problem of a node that is connected, and does not report" (fun () ->
@@ -34,7 +34,7 @@ let private problems =
             let snapshots = Directory.CreateDirectory(Path.Combine(site.Data 2, "snapshots"))
             File.WriteAllText(Path.Combine(snapshots.FullName, $"{Path.GetFileName table}.repair"), "")
             site.Start 2
-            let isDamage (one: V1Ext.HealthFinding) = one.Message.StartsWith "node 3: table 'default' cannot be opened"
+            let isDamage (finding: V1Ext.HealthFinding) = finding.Message.StartsWith "node 3: table 'default' cannot be opened"
             do! until site.Nodes[0] "node 3 is named" (List.exists (fun site -> Seq.exists isDamage site.Findings))
         })
 
@@ -48,8 +48,8 @@ let private rebuilt =
             for name in [ "south"; "default"; "south" ] do
                 let! before = sitesAt leader ()
                 let! follower = fleet.Follower(leader, named name @ [ "--replication.advertise-address"; address.Address ])
-                address.LeadTo(Some follower.Ports.Replication)
-                let isNew (site: SiteReport) = site.HasAgeMs && before |> List.forall (fun known -> known.Id <> site.Id)
+                address.ForwardTo(Some follower.Ports.Replication)
+                let isNew (site: SiteReport) = site.HasAgeMs && before |> List.forall (fun previous -> previous.Id <> site.Id)
                 do! until leader $"{name} has reported" (List.exists isNew)
                 do! follower.Stop()
 

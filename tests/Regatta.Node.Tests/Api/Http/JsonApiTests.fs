@@ -32,11 +32,11 @@ let private call node method (json: string) = send (request node method "applica
 
 let private text (element: JsonElement) (name: string) = string (element.GetProperty(name).GetString())
 
-let private refused (expected: HttpStatusCode) code (why: string) (status: HttpStatusCode, body: JsonElement) =
+let private refused (expected: HttpStatusCode) code (reason: string) (status: HttpStatusCode, body: JsonElement) =
     Expect.equal (status, text body "code") (expected, code) $"%O{body}"
     let detail = body.GetProperty("details").EnumerateArray() |> Seq.exactlyOne
     Expect.equal (text detail "type", text (detail.GetProperty "debug") "domain") ("google.rpc.ErrorInfo", "regatta") "the details"
-    Expect.stringContains (text body "message") why "the reason"
+    Expect.stringContains (text body "message") reason "the reason"
 
 /// A stream's messages, one after the other.
 let private next (stream: Stream) =
@@ -83,8 +83,8 @@ let tests =
                   task {
                       use http = client ()
                       let watch = $$$"""{"create": {"watchId": "1", "table": "{{{table}}}", "key": "AA==", "rangeEnd": "AA=="}}"""
-                      use asked = request node "regatta.v1.KV/Watch" "application/connect+json" (framed watch)
-                      use! reply = http.SendAsync(asked, HttpCompletionOption.ResponseHeadersRead)
+                      use watchRequest = request node "regatta.v1.KV/Watch" "application/connect+json" (framed watch)
+                      use! reply = http.SendAsync(watchRequest, HttpCompletionOption.ResponseHeadersRead)
                       use! stream = reply.Content.ReadAsStreamAsync()
                       let! _, created = next stream
                       Expect.isTrue (created.GetProperty("created").GetBoolean()) "it begins"
@@ -134,8 +134,8 @@ let tests =
 
                       let! status, _ = asRoot "regatta.v1ext.Access/Grant" """{"who": "root", "tables": "*", "admin": true}"""
                       Expect.equal status HttpStatusCode.OK "the first rule"
-                      let! stranger = call node "regatta.v1.KV/Put" (put "a")
-                      refused HttpStatusCode.Unauthorized "unauthenticated" "" stranger
+                      let! anonymous = call node "regatta.v1.KV/Put" (put "a")
+                      refused HttpStatusCode.Unauthorized "unauthenticated" "" anonymous
                       let! status, _ = asRoot "regatta.v1.KV/Put" (put "a")
                       Expect.equal status HttpStatusCode.OK "who may"
                   })) ]

@@ -23,8 +23,8 @@ let tests =
             with :? ObjectDisposedException ->
                 false
 
-        use gossip = new Regatta.Api.RemoteSites.GossipChannels((fun node -> connect node), clock)
-        let call (host: string) = Expect.isTrue (isOpen (gossip.To(Uri $"http://{host}"))) host
+        use gossip = new Regatta.Api.RemoteSites.GossipChannelCache((fun node -> connect node), clock)
+        let call (host: string) = Expect.isTrue (isOpen (gossip.GetOrOpen(Uri $"http://{host}"))) host
 
         for n in 1..100 do
             List.iter call [ "upstream"; $"edge-{n}" ]

@@ -29,29 +29,29 @@ let private asLeader =
                       { Port = channel.CreateCallInvoker()
                         Create = atOnce (leader.State.Add >> ignore)
                         Delete = atOnce leader.State.Remove
-                        Compact = atOnce (fun name -> (leader.State.Find(Bytes.text name)).First <- 2UL) }
+                        Compact = atOnce (fun name -> (leader.State.Find(Bytes.text name)).FirstIndex <- 2UL) }
           })
 
       Nodes.test "our follower is not ready while it gets nothing, then follows through snapshots and recreated tables" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   let table = leader.State.Add "t"
                   let draw = Random Seed.current
-                  let write (table: GoTable) count = [ 1..count ] |> List.iter (fun _ -> table.Append(anyCommand draw) |> ignore)
+                  let write (table: GoTable) count = [ 1..count ] |> List.iter (fun _ -> table.Append(randomCommand draw) |> ignore)
                   write table 50
-                  table.First <- 40UL
-                  leader.State.Behind <- true
-                  use! follower = start away.Path relay.Address often
-                  let! _ = until (fun () -> task { return if said follower "interrupted (LeaderBehind)" > 0 then Some() else None })
-                  let! code, why = follower.Rest "/readyz"
-                  Expect.equal code 503 why
-                  leader.State.Behind <- false
+                  table.FirstIndex <- 40UL
+                  leader.State.IsLagging <- true
+                  use! follower = start followerDir.Path relay.Address fastPolling
+                  let! _ = until (fun () -> task { return if countLogs follower "interrupted (LeaderBehind)" > 0 then Some() else None })
+                  let! code, reason = follower.Rest "/readyz"
+                  Expect.equal code 503 reason
+                  leader.State.IsLagging <- false
                   do! ready follower
                   let! arrived = GoSites.content follower "t"
                   Expect.equal arrived (table.Applied, table.Rows) "when it is ready"
                   write table 50
                   do! expectEqual table follower
-                  table.First <- table.Applied + 51UL
+                  table.FirstIndex <- table.Applied + 51UL
                   write table 50
                   do! expectEqual table follower
 
@@ -60,7 +60,9 @@ let private asLeader =
                       write again count
                       do! untilEqual follower "t" again
 
-                  Expect.isEmpty (IO.Directory.GetFileSystemEntries(IO.Path.Combine(away.Path, "scratch"), "stream*")) "temporary files"
+                  Expect.isEmpty
+                      (IO.Directory.GetFileSystemEntries(IO.Path.Combine(followerDir.Path, "scratch"), "stream*"))
+                      "temporary files"
               })) ]
 
 let private fill (node: RunningNode) =
@@ -79,7 +81,7 @@ let private asFollower =
                   let! _, rows = WireFollower.content node
 
                   for batchBytes in 400..37..4000 do
-                      let copy = Copy()
+                      let copy = FollowerCopy()
                       copy.Load(records, batchBytes)
                       Expect.equal copy.Rows rows $"with batches of {batchBytes} bytes"
               }))
@@ -121,11 +123,11 @@ let private maintenance =
                   let! _, saved = WireFollower.content node
                   let! later = node.Put("t", "later", "v")
                   let! before = WireFollower.content node
-                  let whole = chunks.Head.Data.ToByteArray()
-                  let flipped = whole |> Array.mapi (fun at value -> if at = whole.Length / 2 then ~~~value else value)
+                  let data = chunks.Head.Data.ToByteArray()
+                  let flipped = data |> Array.mapi (fun at value -> if at = data.Length / 2 then ~~~value else value)
                   let foreign = (GoWire.encode [ Command(Type = Command.Types.CommandType.Txn) ]).Head.Data.ToByteArray()
 
-                  for damaged in [ flipped; whole[.. whole.Length - 2]; foreign; "not a backup"B ] do
+                  for damaged in [ flipped; data[.. data.Length - 2]; foreign; "not a backup"B ] do
                       let! status = Status.ofCall (restore node [ SnapshotChunk(Data = ByteString.CopyFrom damaged) ])
                       Expect.equal status.StatusCode StatusCode.InvalidArgument status.Detail
 

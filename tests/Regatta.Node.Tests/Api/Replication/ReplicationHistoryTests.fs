@@ -14,21 +14,21 @@ open Regatta.Protocol.V1Ext
 open Regatta.Testing
 
 /// What the follower says of its own history.
-let private knowing (table: string) revision (node: RunningNode) =
+let private requestWithHistory (table: string) revision (node: RunningNode) =
     task {
         let! hash = node.Clients.Site.TableHashAsync(TableHashRequest(Table = Bytes.text table, Revision = uint64 revision))
         // Any history that is not the table's gets the table's in the answer.
         let request = ReplicateRequest(Table = Bytes.text table, LeaderIndex = uint64 revision + 1UL, HistoryId = Bytes.ofLength 16)
         let! answer = pull node request
-        let ours = refusal answer
-        Expect.equal ours.ErrorResponse.Error ReplicateError.Diverged "another history"
+        let response = refusal answer
+        Expect.equal response.ErrorResponse.Error ReplicateError.Diverged "another history"
 
         return
             ReplicateRequest(
                 Table = Bytes.text table,
                 LeaderIndex = uint64 revision + 1UL,
-                HistoryId = ours.HistoryId,
-                Incarnation = ours.Incarnation,
+                HistoryId = response.HistoryId,
+                Incarnation = response.Incarnation,
                 ChainHash = hash.Nodes[0].ChainHash
             )
     }
@@ -42,7 +42,7 @@ let private fencing =
                       ()
 
                   for revision in 1..5 do
-                      let! request = knowing "t" revision node
+                      let! request = requestWithHistory "t" revision node
                       let! messages = pull node request
                       Expect.equal (List.last messages).ResponseCase ReplicateResponse.ResponseOneofCase.None $"revision {revision}"
               }))
@@ -55,7 +55,7 @@ let private fencing =
                       ()
 
                   for revision in 1..5 do
-                      let! request = knowing "t" revision node
+                      let! request = requestWithHistory "t" revision node
                       let bytes = request.ChainHash.ToByteArray()
                       bytes[revision] <- bytes[revision] ^^^ 1uy
                       request.ChainHash <- ByteString.CopyFrom bytes
@@ -67,15 +67,15 @@ let private fencing =
           withTable [] (fun node ->
               task {
                   let! _ = node.Put("t", "k", "v")
-                  let! before = knowing "t" 1 node
+                  let! before = requestWithHistory "t" 1 node
                   let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
                   let! _ = node.Create "t"
                   let! _ = node.Put("t", "k", "v")
                   let! messages = pull node before
-                  let told = refusal messages
-                  Expect.equal told.ErrorResponse.Error ReplicateError.Diverged "not the same life"
-                  Expect.equal told.HistoryId before.HistoryId "of the same history"
-                  Expect.isGreaterThan told.Incarnation before.Incarnation "a later one"
+                  let response = refusal messages
+                  Expect.equal response.ErrorResponse.Error ReplicateError.Diverged "not the same life"
+                  Expect.equal response.HistoryId before.HistoryId "of the same history"
+                  Expect.isGreaterThan response.Incarnation before.Incarnation "a later one"
               }))
 
       Nodes.test "a follower that is ahead gets LEADER_BEHIND, and one before the changelog USE_SNAPSHOT" (fun () ->
@@ -85,7 +85,7 @@ let private fencing =
                       let! _ = node.Put("t", "k", $"{number}")
                       ()
 
-                  let! next = knowing "t" 4 node
+                  let! next = requestWithHistory "t" 4 node
                   let! _ = node.Put("t", "k", "5")
                   let mutable oldest = 1UL
 
@@ -98,7 +98,7 @@ let private fencing =
                   let! behind = pull node (from 4UL)
                   Expect.equal (error behind).Error ReplicateError.UseSnapshot "behind"
                   Expect.isGreaterThan (refusal behind).BehindBytes 0UL "bytes that it has not got"
-                  let! request = knowing "t" 5 node
+                  let! request = requestWithHistory "t" 5 node
                   let! messages = pull node request
                   Expect.equal (List.last messages).ResponseCase ReplicateResponse.ResponseOneofCase.None "at the end"
                   // The hash at revision 4 is not there any more, but what follows it is.
@@ -114,7 +114,7 @@ let private snapshots =
           withTable [] (fun node ->
               task {
                   let! records, _ = snapshot node
-                  let empty = Copy()
+                  let empty = FollowerCopy()
                   empty.Load records
                   Expect.equal (empty.Revision, empty.Rows) (0UL, []) "an empty table"
                   let draw = Random Seed.current
@@ -123,7 +123,7 @@ let private snapshots =
                       do! randomWrite draw node
 
                   let! records, _ = snapshot node
-                  let copy = Copy()
+                  let copy = FollowerCopy()
                   copy.Load records
                   let! revision, rows = content node
                   Expect.equal (copy.Revision, copy.Rows) (revision, rows) "the table"
@@ -147,10 +147,10 @@ let private snapshots =
                   Expect.equal records.Length 81 "each key twice, and the end"
                   Expect.isGreaterThan lengths.Length 2 "several chunks"
                   Expect.all lengths (fun length -> length < 2_000_000) "none is much larger than 1 MiB"
-                  let given = node.Clients.Snapshot.Stream(SnapshotRequest(Table = t))
-                  let! _ = given.ResponseStream.MoveNext CancellationToken.None
-                  given.Dispose()
-                  do! node.Snapshots.IdleAsync CancellationToken.None
+                  let stream = node.Clients.Snapshot.Stream(SnapshotRequest(Table = t))
+                  let! _ = stream.ResponseStream.MoveNext CancellationToken.None
+                  stream.Dispose()
+                  do! node.Snapshots.WaitForIdleAsync CancellationToken.None
               }))
 
       Nodes.test "a follower before the changelog catches up from a snapshot and continues with the log" (fun () ->
@@ -161,7 +161,7 @@ let private snapshots =
                   for _ in 1..50 do
                       do! randomWrite draw node
 
-                  let copy = Copy()
+                  let copy = FollowerCopy()
                   let! records, _ = snapshot node
                   copy.Load records
 

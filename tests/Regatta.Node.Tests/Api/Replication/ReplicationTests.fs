@@ -22,7 +22,7 @@ let private pulling =
                   for _ in 1..400 do
                       do! randomWrite draw node
 
-                  let copy = Copy()
+                  let copy = FollowerCopy()
                   let! messages = pull node (from 1UL)
                   applyAll copy messages
                   let! revision, rows = content node
@@ -36,7 +36,7 @@ let private pulling =
       Nodes.test "a stream continues at the requested revision" (fun () ->
           withTable [] (fun node ->
               task {
-                  let copy = Copy()
+                  let copy = FollowerCopy()
 
                   for round in 1..3 do
                       for number in 1..5 do
@@ -63,7 +63,7 @@ let private pulling =
                       ()
 
                   let! messages = pull node (from 1UL)
-                  let copy = Copy()
+                  let copy = FollowerCopy()
                   applyAll copy messages
                   Expect.equal copy.Revision 40UL "all"
                   let behind = [ for message in messages -> message.BehindBytes ]
@@ -89,7 +89,7 @@ let private pulling =
                   let request = from 1UL
                   request.Follow <- true
                   use call = node.Clients.Log.Replicate request
-                  let copy = Copy()
+                  let copy = FollowerCopy()
 
                   for number in 1..20 do
                       let! _ = node.Put("t", "k", $"{number}")
@@ -111,7 +111,7 @@ let private pulling =
                       request.Follow <- true
                       node.Clients.Log.Replicate request
 
-                  let ending (call: AsyncServerStreamingCall<ReplicateResponse>) =
+                  let finalStatus (call: AsyncServerStreamingCall<ReplicateResponse>) =
                       Status.ofCall (
                           task {
                               while! call.ResponseStream.MoveNext CancellationToken.None do
@@ -124,10 +124,10 @@ let private pulling =
                   let! isOpen = deleted.ResponseStream.MoveNext CancellationToken.None
                   Expect.isTrue isOpen "it is on its way"
                   let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
-                  let! gone = ending deleted
+                  let! deletedStatus = finalStatus deleted
 
                   Expect.equal
-                      (gone.StatusCode, gone.Detail)
+                      (deletedStatus.StatusCode, deletedStatus.Detail)
                       (StatusCode.Unavailable, "the table was closed while the call ran")
                       "deleted"
 
@@ -145,7 +145,7 @@ let private pulling =
                   let! isOpen = stopped.ResponseStream.MoveNext CancellationToken.None
                   Expect.isTrue isOpen "it is on its way"
                   let stopping = node.Node.StopAsync()
-                  let! status = ending stopped
+                  let! status = finalStatus stopped
 
                   Expect.equal
                       (status.StatusCode, status.Detail)

@@ -19,19 +19,20 @@ open Regatta.Server.Options
 open Regatta.Node.Tests.FakeNodes
 open Regatta.Protocol.V1
 
-let private guarded (loggers: RecordingLoggers) =
-    CallGuard(CallStatistics(new Diagnostics.Metrics.Meter "Test"), (loggers :> ILoggerFactory).CreateLogger<CallGuard>())
+let private createGuard (loggers: RecordingLoggers) =
+    CallGuard(GrpcCallMetrics(new Diagnostics.Metrics.Meter "Test"), (loggers :> ILoggerFactory).CreateLogger<CallGuard>())
 
 let private logged (loggers: RecordingLoggers) = [ for entry in loggers.AtLeast LogLevel.Error -> entry.Message ]
 
 /// The status, and the node's log messages.
 let private translated (cause: exn) isCancelled =
     use loggers = new RecordingLoggers()
-    let status = (guarded loggers).Translate(cause, DirectCall(DateTime.MaxValue, CancellationToken isCancelled)).Error
+    let status = (createGuard loggers).Translate(cause, DirectCall(DateTime.MaxValue, CancellationToken isCancelled)).Error
     (V1Errors.StatusOf status).StatusCode, logged loggers
 
 /// Serves one call of Watch.
-type private OneCall(serve: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<WatchResponse> -> ServerCallContext -> Task<unit>) =
+type private SingleCallService
+    (serve: IAsyncStreamReader<WatchRequest> -> IServerStreamWriter<WatchResponse> -> ServerCallContext -> Task<unit>) =
     inherit KV.KVBase()
     let ended = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
     member _.Ended = ended.Task
@@ -45,18 +46,23 @@ type private OneCall(serve: IAsyncStreamReader<WatchRequest> -> IServerStreamWri
         }
 
 /// Waits until its client has disconnected, then runs an action.
-let private afterClientLeft (does: _ -> _ -> Task) requests (replies: IServerStreamWriter<WatchResponse>) (context: ServerCallContext) =
+let private afterClientLeft
+    (operation: _ -> _ -> Task)
+    requests
+    (replies: IServerStreamWriter<WatchResponse>)
+    (context: ServerCallContext)
+    =
     task {
         let left = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
         use _ = context.CancellationToken.Register(fun () -> left.SetResult())
         // The client learns that the call is here.
         do! replies.WriteAsync(WatchResponse())
         do! left.Task
-        do! does requests replies
+        do! operation requests replies
     }
 
 /// Runs an action in the moment of its deadline: the library has completed the response, and has not cancelled the call yet.
-let private atDeadline (does: _ -> _ -> Task) _ replies (context: ServerCallContext) =
+let private atDeadline (operation: _ -> _ -> Task) _ replies (context: ServerCallContext) =
     task {
         let http = context.GetHttpContext()
         let action = TaskCompletionSource<Task>()
@@ -66,7 +72,7 @@ let private atDeadline (does: _ -> _ -> Task) _ replies (context: ServerCallCont
         // The library resets the stream between its two steps.
         http.Features.Set<IHttpResetFeature>
             { new IHttpResetFeature with
-                member _.Reset _ = action.SetResult(task { do! does replies context }) }
+                member _.Reset _ = action.SetResult(task { do! operation replies context }) }
 
         // What the library's timer calls.
         let hidden = BindingFlags.Instance ||| BindingFlags.NonPublic
@@ -76,25 +82,25 @@ let private atDeadline (does: _ -> _ -> Task) _ replies (context: ServerCallCont
     }
 
 /// The log messages of a call to the service.
-let private saidOf (service: KV.KVBase) (call: GrpcChannel -> Task<unit>) =
+let private logsOf (service: KV.KVBase) (call: GrpcChannel -> Task<unit>) =
     task {
         use loggers = new RecordingLoggers()
-        let add (endpoints: IServicePort) = endpoints.Add(fun binder -> KV.BindService(binder, service))
+        let add (endpoints: IGrpcServiceRegistry) = endpoints.Add(fun binder -> KV.BindService(binder, service))
 
         use server =
 
             let connections =
                 ClientConnections(
-                    ConnectionLimits(100, 1L <<< 30, 100, 4L <<< 20),
+                    ListenerLimits(100, 1L <<< 30, 100, 4L <<< 20),
                     TimeProvider.System,
                     (loggers :> ILoggerFactory).CreateLogger<ClientConnections>()
                 )
 
-            GrpcServer.Build(
+            GrpcServerBuilder.Build(
                 "api.address",
                 ListenAddress(IPAddress.Loopback, 0),
                 null,
-                Port(guarded loggers, Func<_, _> V1Errors.StatusOf),
+                PortCallPolicy(createGuard loggers, Func<_, _> V1Errors.StatusOf),
                 add,
                 connections,
                 loggers
@@ -112,11 +118,11 @@ let private saidOf (service: KV.KVBase) (call: GrpcChannel -> Task<unit>) =
         return logged loggers
     }
 
-let private leaves name does expected =
+let private disconnectCase name operation expected =
     testCaseAsync
         name
         (async {
-            let service = OneCall(afterClientLeft does)
+            let service = SingleCallService(afterClientLeft operation)
 
             let leave (channel: GrpcChannel) =
                 task {
@@ -126,17 +132,17 @@ let private leaves name does expected =
                     do! service.Ended
                 }
 
-            let! said = Async.AwaitTask(saidOf service leave)
-            Expect.equal said.Length (List.length expected) $"%A{said}"
+            let! messages = Async.AwaitTask(logsOf service leave)
+            Expect.equal messages.Length (List.length expected) $"%A{messages}"
 
-            for line, part in List.zip said expected do
+            for line, part in List.zip messages expected do
                 Expect.stringContains line part "of what"
         })
 
-let private expires name does =
+let private deadlineCase name operation =
     Nodes.test name (fun () ->
         task {
-            let service = OneCall(atDeadline does)
+            let service = SingleCallService(atDeadline operation)
 
             let wait (channel: GrpcChannel) =
                 task {
@@ -144,8 +150,8 @@ let private expires name does =
                     do! service.Ended
                 }
 
-            let! said = saidOf service wait
-            Expect.isEmpty said $"%A{said}"
+            let! messages = logsOf service wait
+            Expect.isEmpty messages $"%A{messages}"
         })
 
 let tests =
@@ -157,22 +163,26 @@ let tests =
               Expect.equal (translated (OperationCanceledException()) true) (StatusCode.Cancelled, []) "the client has left"
               Expect.equal (translated reset true) (StatusCode.Cancelled, []) "the client has left"
               Expect.equal (translated (OperationCanceledException()) false) (StatusCode.DeadlineExceeded, []) "nobody has left"
-              let code, said = translated reset false
+              let code, messages = translated reset false
               Expect.equal code StatusCode.Internal "nobody has left"
-              Expect.hasLength said 1 "told to the operator"
-              Expect.stringContains said.Head "please report this" "as a mistake"
+              Expect.hasLength messages 1 "told to the operator"
+              Expect.stringContains messages.Head "please report this" "as a mistake"
 
           testCase "is UNAVAILABLE if its table was closed"
           <| fun () -> Expect.equal (translated (Regatta.Core.TableClosedException "table") false) (StatusCode.Unavailable, []) "no mistake"
 
-          leaves "has made no mistake if it writes when the client has left" (fun _ replies -> replies.WriteAsync(WatchResponse())) []
-          leaves
+          disconnectCase
+              "has made no mistake if it writes when the client has left"
+              (fun _ replies -> replies.WriteAsync(WatchResponse()))
+              []
+          disconnectCase
               "has made no mistake if it reads when the client has left"
               (fun requests _ -> requests.MoveNext CancellationToken.None :> Task)
               []
-          expires "has made no mistake if it writes at its deadline" (fun replies _ -> replies.WriteAsync(WatchResponse()))
-          expires "has made no mistake if it sends headers at its deadline" (fun _ context -> ReplyEncoding.UseAsync("gzip", context))
-          leaves
+          deadlineCase "has made no mistake if it writes at its deadline" (fun replies _ -> replies.WriteAsync(WatchResponse()))
+          deadlineCase "has made no mistake if it sends headers at its deadline" (fun _ context ->
+              ReplyCompression.SetEncodingAsync("gzip", context))
+          disconnectCase
               "has made one if it does what cannot be done, though the client has left"
               (fun _ _ -> Task.FromException(InvalidOperationException "there is nothing there"))
               [ "please report this" ] ]

@@ -18,24 +18,24 @@ open Regatta.Server.Options
 open Regatta.Protocol.V1
 open Regatta.Testing
 
-let private never = CancellationToken.None
+let private noCancel = CancellationToken.None
 let private megabyte = Bytes.ofLength 1_000_000
 let private put key = PutRequest(Table = Bytes.text "t", Key = Bytes.text key, Value = megabyte)
 let private get key = RangeRequest(Table = Bytes.text "t", Key = Bytes.text key)
 
 /// Clients that each do the same, and the end of each one's connection.
-let private hostile (node: RunningNode) count (attack: RawClient -> Task) =
+let private startAttackers (node: RunningNode) count (attack: RawClient -> Task) =
     task {
         let clients = Array.init count (fun _ -> new RawClient(node.Node.ApiAddress.Port))
 
         for client in clients do
-            do! client.Start(65535, never)
+            do! client.Start(65535, noCancel)
             do! attack client
 
         return clients
     }
 
-let private leave (clients: RawClient array) = clients |> Array.iter (fun client -> (client :> IDisposable).Dispose())
+let private disconnectAll (clients: RawClient array) = clients |> Array.iter (fun client -> (client :> IDisposable).Dispose())
 
 /// Repeats the call until it succeeds: it may be refused until a connection has held memory for long enough to be closed.
 let private retried (call: unit -> Task) =
@@ -66,7 +66,7 @@ let private lingers (finish: FakeTimeProvider -> RawClient -> unit) () =
         let clock, address = AwaitedClock(), ListenAddress(IPAddress.Loopback, 0)
 
         let connections =
-            ClientConnections(ConnectionLimits(10, 1_000_000L, 10, 1000L), clock, NullLogger<ClientConnections>.Instance)
+            ClientConnections(ListenerLimits(10, 1_000_000L, 10, 1000L), clock, NullLogger<ClientConnections>.Instance)
 
         let builder = WebServer.NewBuilder(address, null, HttpProtocols.Http2, connections, NullLoggerFactory.Instance, ignore)
 
@@ -74,17 +74,17 @@ let private lingers (finish: FakeTimeProvider -> RawClient -> unit) () =
         |> ignore
 
         use server = new WebServer("api.address", address, builder.Build())
-        do! server.StartAsync never
+        do! server.StartAsync noCancel
         use client = new RawClient(server.Address.Port)
-        do! client.Start(65535, never)
-        do! client.ReadSettings never
-        let stopped = server.StopAsync never
-        do! client.ReadGoAway never
+        do! client.Start(65535, noCancel)
+        do! client.ReadSettings noCancel
+        let stopped = server.StopAsync noCancel
+        do! client.ReadGoAway noCancel
         let! _ = Task.WhenAny(stopped, clock.Awaited)
 
         // A closed socket would answer the first with a reset.
         for _ in 1..1000 do
-            do! client.Call("/regatta.v1.KV/Range", (get "k").ToByteArray(), never)
+            do! client.Call("/regatta.v1.KV/Range", (get "k").ToByteArray(), noCancel)
 
         Expect.isFalse stopped.IsCompleted "the port waits for the client"
         finish clock client
@@ -94,42 +94,45 @@ let private lingers (finish: FakeTimeProvider -> RawClient -> unit) () =
 let private handshakes () =
     task {
         let clock = FakeTimeProvider()
-        let limit = HandshakeLimit(1, clock)
+        let limit = TlsHandshakeLimiter(1, clock)
         let quick, slow, last = TaskCompletionSource<string>(), TaskCompletionSource<string>(), TaskCompletionSource<string>()
-        let enter (ended: TaskCompletionSource<_>) = limit.EnterAsync(ended.Task, (fun () -> ended.TrySetResult "aborted" |> ignore), never)
+
+        let enter (ended: TaskCompletionSource<_>) =
+            limit.EnterAsync(ended.Task, (fun () -> ended.TrySetResult "aborted" |> ignore), noCancel)
+
         do! enter quick
-        clock.Advance HandshakeLimit.Grace
+        clock.Advance TlsHandshakeLimiter.TimeoutUnderContention
         let second = enter slow
         Expect.isFalse second.IsCompleted "a handshake too many has begun"
         Expect.isTrue (quick.TrySetResult "done") "a handshake may be slow while none waits"
         do! second
         let third = enter last
-        clock.Advance HandshakeLimit.Grace
+        clock.Advance TlsHandshakeLimiter.TimeoutUnderContention
         do! third
         Expect.equal slow.Task.Result "aborted" "the slow handshake"
     }
 
 let private largeReads () =
     let clock = FakeTimeProvider()
-    let port = LargeReads clock
-    let connect () = LargeReads.OfConnection port
+    let port = LargeReadLimiter clock
+    let connect () = LargeReadLimiter.LargeReadPredictor port
     let small, large = connect (), connect ()
 
     for _ in 1..16 do
-        Expect.isFalse (small.Begin() || large.Begin()) "before any large reply"
+        Expect.isFalse (small.RecordReadAndPredictLarge() || large.RecordReadAndPredictLarge()) "before any large reply"
 
-    large.NoteReply 2_000_000L
-    Expect.isTrue (large.Begin()) "the connection that got it"
-    Expect.isTrue (connect().Begin()) "a new connection"
-    Expect.isFalse (small.Begin()) "a connection with small reads"
+    large.RecordReply 2_000_000L
+    Expect.isTrue (large.RecordReadAndPredictLarge()) "the connection that got it"
+    Expect.isTrue (connect().RecordReadAndPredictLarge()) "a new connection"
+    Expect.isFalse (small.RecordReadAndPredictLarge()) "a connection with small reads"
     clock.Advance(TimeSpan.FromSeconds 1.0)
-    Expect.isFalse (large.Begin()) "a second later"
+    Expect.isFalse (large.RecordReadAndPredictLarge()) "a second later"
 
 let tests =
     testList
         "connections"
         [ Nodes.test "TLS handshakes wait for a slot, and displace only slow ones" handshakes
-          Nodes.test "a port that stops lets the client close the connection" (lingers (fun _ client -> leave [| client |]))
+          Nodes.test "a port that stops lets the client close the connection" (lingers (fun _ client -> disconnectAll [| client |]))
 
           Nodes.test
               "a port that stops closes the connection of a client that does not, after a second"
@@ -158,14 +161,14 @@ let tests =
                       let! _ = node.Clients.Kv.PutAsync(put "k")
 
                       let! clients =
-                          hostile node 20 (fun client ->
+                          startAttackers node 20 (fun client ->
                               task {
                                   for _ in 1..10 do
-                                      do! client.Call("/regatta.v1.KV/Range", (get "k").ToByteArray(), never)
+                                      do! client.Call("/regatta.v1.KV/Range", (get "k").ToByteArray(), noCancel)
                               })
 
                       do! retried (fun () -> node.Clients.Kv.RangeAsync(get "k").ResponseAsync)
-                      leave clients
+                      disconnectAll clients
                   }))
 
           Nodes.test "connections with incomplete requests are closed if others need the memory for large requests" (fun () ->
@@ -174,14 +177,14 @@ let tests =
                       let part = Array.sub (RawClient.Message((put "k").ToByteArray())) 0 500_000
 
                       let! clients =
-                          hostile node 40 (fun client ->
+                          startAttackers node 40 (fun client ->
                               task {
-                                  let! call = client.Open("/regatta.v1.KV/Put", never)
-                                  do! client.Continue(call, part, false, never)
+                                  let! call = client.Open("/regatta.v1.KV/Put", noCancel)
+                                  do! client.SendData(call, part, false, noCancel)
                               })
 
                       do! retried (fun () -> node.Clients.Kv.PutAsync(put "k").ResponseAsync)
                       // Some of them were closed for it.
-                      let! _ = clients |> Array.map (fun client -> client.ReadAll never) |> Task.WhenAny
-                      leave clients
+                      let! _ = clients |> Array.map (fun client -> client.ReadAll noCancel) |> Task.WhenAny
+                      disconnectAll clients
                   })) ]

@@ -31,7 +31,7 @@ let private txn =
 
     request
 
-let private good: (string * string * IMessage) list =
+let private validRequests: (string * string * IMessage) list =
     let t = Bytes.text "t"
     let a = Bytes.text "a"
 
@@ -51,7 +51,7 @@ let private good: (string * string * IMessage) list =
 /// A valid request with some bytes changed, removed or repeated; sometimes random bytes.
 let private attack =
     gen {
-        let! service, method, message = Gen.elements good
+        let! service, method, message = Gen.elements validRequests
         let bytes = message.ToByteArray()
         let! noise = Gen.choose (0, 255) |> Gen.map byte |> Gen.arrayOf
         let! cut = Gen.choose (0, bytes.Length)
@@ -83,7 +83,7 @@ let private send (node: RunningNode) (attack: Attack) =
     let options = CallOptions(deadline = Nullable(DateTime.UtcNow.AddSeconds 30.0))
     Status.ofCall (node.Clients.Invoker.AsyncUnaryCall(call, null, options, attack.Request).ResponseAsync)
 
-let private allowed =
+let private allowedCodes =
     [ StatusCode.OK
       StatusCode.InvalidArgument
       StatusCode.NotFound
@@ -100,7 +100,7 @@ let private tables (node: RunningNode) =
 /// Has more time than what is hostile.
 let private keep (node: RunningNode) =
     let request = PutRequest(Table = Bytes.text "t", Key = Bytes.text "kept", Value = Bytes.text "value")
-    node.Clients.Kv.PutAsync(request, deadline = Nullable(DateTime.UtcNow + Nodes.patience)).ResponseAsync
+    node.Clients.Kv.PutAsync(request, deadline = Nullable(DateTime.UtcNow + Nodes.testTimeout)).ResponseAsync
 
 /// The status that a call of KV with this body ends with.
 let private post (node: RunningNode) method (body: byte array) =
@@ -144,7 +144,7 @@ let tests =
                                      let status = (send node attack).GetAwaiter().GetResult()
 
                                      Expect.contains
-                                         allowed
+                                         allowedCodes
                                          status.StatusCode
                                          $"the status of a client's mistake; the message is \"{status.Detail}\""
 

@@ -19,21 +19,21 @@ open Regatta.Protocol.Etcd
 open Regatta.Server
 open Regatta.Server.Kv.Reads
 
-let private never = CancellationToken.None
+let private noCancel = CancellationToken.None
 let private mebibyte = 1L <<< 20
 
 let private port () =
-    ClientConnections(ConnectionLimits(10, 8L * mebibyte, 10, mebibyte), FakeTimeProvider(), NullLogger<ClientConnections>.Instance)
+    ClientConnections(ListenerLimits(10, 8L * mebibyte, 10, mebibyte), FakeTimeProvider(), NullLogger<ClientConnections>.Instance)
 
 let private waiting =
     testCase "the oldest waiting call is refused if the waiting calls keep too much in memory" (fun () ->
         let port = port ()
 
         let call =
-            CallMemory(ClientConnection(port, new DefaultConnectionContext()), Unchecked.defaultof<_>, Unchecked.defaultof<_>)
+            CallMemoryTracker(ClientConnection(port, new DefaultConnectionContext()), Unchecked.defaultof<_>, Unchecked.defaultof<_>)
 
-        port.Take(8L * mebibyte)
-        let waits = [ for kept in [ 0L; 4L; 4L; 1L ] -> port.TakeAsync(call, mebibyte, kept * mebibyte, never).AsTask() ]
+        port.ForceReserve(8L * mebibyte)
+        let waits = [ for kept in [ 0L; 4L; 4L; 1L ] -> port.ReserveAsync(call, mebibyte, kept * mebibyte, noCancel).AsTask() ]
         Task.WaitAny [| for wait in waits -> wait |] |> ignore
         Expect.equal (waits |> List.map _.IsFaulted) [ false; true; false; false ] "which calls are refused")
 
@@ -66,8 +66,8 @@ let private buffers =
 let private reads =
     Nodes.test "long reads that collect much finish one after the other" (fun () ->
         task {
-            let scheduler = ReadScheduler(1, Results = PartialResults 100_000L)
-            let held, most = ref 0, ref 0
+            let scheduler = ReadScheduler(1, MemoryBudget = ReadMemoryBudget 100_000L)
+            let held, peak = ref 0, ref 0
             use queued = new ManualResetEventSlim()
 
             let read () =
@@ -76,32 +76,32 @@ let private reads =
                 Func<int64, bool>(fun _ ->
                     queued.Wait()
                     records.Add(Array.zeroCreate<byte> 10_000)
-                    most.Value <- max most.Value (held.Value + 1)
+                    peak.Value <- max peak.Value (held.Value + 1)
                     held.Value <- held.Value + (if records.Count = 7 then -6 else 1)
                     records.Count = 7)
 
-            let running = [ for _ in 1..20 -> scheduler.CollectAsync(read (), true, never).AsTask() ]
+            let running = [ for _ in 1..20 -> scheduler.CollectAsync(read (), true, noCancel).AsTask() ]
             queued.Set()
             do! Task.WhenAll running
-            Expect.isLessThanOrEqual most.Value 18 "records in memory: the limit, and one read"
+            Expect.isLessThanOrEqual peak.Value 18 "records in memory: the limit, and one read"
         })
 
 let private backlog =
     Nodes.test "a replication stream pauses while its backlog is full, and ends if that stalls at twice the limit" (fun () ->
         task {
             let clock = FakeTimeProvider()
-            let backlog = UpdateBacklog(10_000L, clock)
-            use inbox = new UpdateBacklog.Inbox(backlog)
+            let backlog = UnappliedUpdateLimiter(10_000L, clock)
+            use inbox = new UnappliedUpdateLimiter.SubscriptionInbox(backlog)
 
             let overfill () =
                 inbox.Add(Regatta.Protocol.Replication.TableUpdate(Commands = Bytes.ofLength 11_000))
-                let room = backlog.WaitForRoomAsync(never).AsTask()
+                let room = backlog.WaitForCapacityAsync(noCancel).AsTask()
                 Expect.isFalse room.IsCompleted "the stream reads on"
                 room
 
             let paused = overfill ()
-            let! _ = inbox.TakeAsync never
-            inbox.ReleaseTaken()
+            let! _ = inbox.TakeAsync noCancel
+            inbox.ReleaseDequeuedBytes()
             let! _ = paused
 
             for expected in [ true; false ] do
@@ -113,14 +113,14 @@ let private backlog =
 
 let private revisions =
     testCase "a watch stream that finds the revision buffers full is told to resume, and frees its share" (fun () ->
-        let buffers, held = Kv.Watches.RevisionBuffers 100L, [| 0L; 0L |]
+        let buffers, held = Kv.Watches.WatchBufferBudget 100L, [| 0L; 0L |]
 
         let resize (stream, bytes) =
             try
                 buffers.Resize(&held[stream], bytes)
                 "fits"
             with :? ServerException as e ->
-                string e.Error.General
+                string e.Error.GeneralKind
 
         let outcomes = List.map resize [ 0, 60L; 1, 40L; 1, 41L; 0, 100L; 0, 101L ]
         Expect.equal outcomes [ "fits"; "fits"; "Unavailable"; "fits"; "ResourceExhausted" ] "the outcomes")
@@ -131,10 +131,13 @@ let private transactions =
             use scratch = new Scratch()
 
             let options =
-                Options.MemoryBudgets.Fit(Nodes.options scratch.Path [ "tables.names", "t"; "etcd.listen", "0=t" ], 64L * mebibyte)
+                Options.MemoryBudgets.ScaleToMemory(
+                    Nodes.options scratch.Path [ "tables.names", "t"; "etcd.listen", "0=t" ],
+                    64L * mebibyte
+                )
 
             use! node =
-                RegattaNode.StartAsync(options, Startup.NodeEnvironment(), NullLoggerFactory.Instance, TimeProvider.System, never)
+                RegattaNode.StartAsync(options, Startup.NodeEnvironment(), NullLoggerFactory.Instance, TimeProvider.System, noCancel)
 
             use clients = new Clients(node)
             let kv, key = KV.KVClient clients.Etcd, Bytes.text "k"
@@ -157,8 +160,8 @@ let private json =
             use body = new MemoryStream()
             let http = Microsoft.AspNetCore.Http.DefaultHttpContext()
             http.Response.Body <- body
-            use reply = new Regatta.Api.Http.JsonReply(Member(Name = "a \" b \\", IsLearner = true), JsonFormatter.Default, true)
-            do! reply.AnswerAsync http
+            use reply = new Regatta.Api.Http.ChunkedJsonReply(Member(Name = "a \" b \\", IsLearner = true), JsonFormatter.Default, true)
+            do! reply.SendResponseAsync http
             Expect.equal (Text.Encoding.UTF8.GetString(body.ToArray())) """{"name":"a \" b \\","isLearner":true}""" "the body"
         })
 

@@ -20,9 +20,9 @@ open Regatta.Protocol.V1
 open Regatta.Server.Options
 open Regatta.Testing
 
-let private never = CancellationToken.None
+let private noCancel = CancellationToken.None
 let private t = Bytes.text "t"
-let private until holds = Followers.until (fun () -> Task.FromResult(if holds () then Some() else None))
+let private until condition = Followers.until (fun () -> Task.FromResult(if condition () then Some() else None))
 let private repeated (part: byte array) length = Array.init length (fun at -> part[at % part.Length])
 
 /// Unknown groups with one field each. They grow about a hundredfold.
@@ -46,13 +46,13 @@ let private start (invoker: CallInvoker) (path: string) pairs (request: byte arr
         return call
     }
 
-let private ending (call: AsyncDuplexStreamingCall<_, _>) = Status.ofCall (call.ResponseStream.MoveNext never)
+let private finalStatus (call: AsyncDuplexStreamingCall<_, _>) = Status.ofCall (call.ResponseStream.MoveNext noCancel)
 
 /// The node must refuse the request before the client has ended it.
 let private refuses code (text: string) invoker path pairs request =
     task {
         use! call = start invoker path pairs request
-        let! status = ending call
+        let! status = finalStatus call
         Expect.equal (status.StatusCode, status.Detail.Contains text) (code, true) $"{path} {pairs}: {status}"
     }
 
@@ -64,18 +64,18 @@ let private post (url: string) (json: string) =
     }
 
 /// A test with the least memory for calls that a node has by default. All of it must be free again at the end.
-let private small name (body: RunningNode -> Task<unit>) =
+let private lowMemoryTest name (body: RunningNode -> Task<unit>) =
     Nodes.test name (fun () ->
         Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t"; "limits.max-call-bytes", string (16 <<< 20) ] (fun node ->
             task {
                 do! body node
-                let port = node.Node.Parts.GetRequiredService<Regatta.Node.Composition.GrpcPorts>().Clients
-                do! until (fun () -> port.Held = 0L)
+                let port = node.Node.Services.GetRequiredService<Regatta.Node.Composition.GrpcPorts>().Clients
+                do! until (fun () -> port.ReservedBytes = 0L)
                 Expect.isEmpty (node.Loggers.AtLeast LogLevel.Error) "errors in the log"
             }))
 
 /// Adds the first rule, and returns the administrator's headers.
-let private restrict (node: RunningNode) =
+let private enableAccessRules (node: RunningNode) =
     task {
         let access = Regatta.Protocol.V1Ext.Access.AccessClient node.Clients.Invoker
         let! created = access.CreateTokenAsync(Regatta.Protocol.V1Ext.CreateTokenRequest(Who = "root"))
@@ -87,7 +87,7 @@ let private restrict (node: RunningNode) =
 let private largePut = PutRequest(Table = t, Key = t, Value = Bytes.ofLength 2_000_000)
 
 let private growth =
-    small "a request that grows too much is refused, in calls, streams and JSON" (fun node ->
+    lowMemoryTest "a request that grows too much is refused, in calls, streams and JSON" (fun node ->
         task {
             let tooLarge = refuses StatusCode.ResourceExhausted "once it is parsed"
             do! tooLarge node.Clients.Invoker "regatta.v1.KV/Range" (compressed "gzip") (groups 4_000_000)
@@ -103,10 +103,10 @@ let private growth =
         })
 
 let private together =
-    small "requests that fit alone are refused when they grow too much together" (fun node ->
+    lowMemoryTest "requests that fit alone are refused when they grow too much together" (fun node ->
         task {
             let! calls = Task.WhenAll [ for _ in 1..24 -> start node.Clients.Invoker "regatta.v1.KV/Put" [] (groups 16_000) ]
-            let! first = Task.WhenAny(Array.map ending calls)
+            let! first = Task.WhenAny(Array.map finalStatus calls)
             let! status = first
             // On a slow machine, the node closes the connection instead.
             Expect.notEqual status.StatusCode StatusCode.OK "the first call that ends"
@@ -114,7 +114,7 @@ let private together =
         })
 
 let private legal =
-    small "the largest transaction and value are accepted in every encoding" (fun node ->
+    lowMemoryTest "the largest transaction and value are accepted in every encoding" (fun node ->
         task {
             let txn = TxnRequest(Table = t)
 
@@ -133,9 +133,9 @@ let private legal =
         })
 
 let private strangers =
-    small "a stranger is refused before more than a small request is received, decompressed or parsed" (fun node ->
+    lowMemoryTest "a stranger is refused before more than a small request is received, decompressed or parsed" (fun node ->
         task {
-            let! root = restrict node
+            let! root = enableAccessRules node
             let refused = refuses StatusCode.Unauthenticated "large request" node.Clients.Invoker
 
             for path in [ "regatta.v1.KV/Put"; "regatta.v1.KV/Watch"; "grpc.health.v1.Health/Check" ] do
@@ -152,33 +152,33 @@ let private strangers =
         })
 
 let private unfinished =
-    small "unfinished calls of strangers are aborted, and leave room for clients and health checks" (fun node ->
+    lowMemoryTest "unfinished calls of strangers are aborted, and leave room for clients and health checks" (fun node ->
         task {
-            let! root = restrict node
+            let! root = enableAccessRules node
             let calls = Array.init 300 (fun _ -> node.Clients.Kv.Watch())
-            let ends = Array.map ending calls
-            do! until (fun () -> (ends |> Array.filter _.IsCompleted).Length >= 150)
+            let statuses = Array.map finalStatus calls
+            do! until (fun () -> (statuses |> Array.filter _.IsCompleted).Length >= 150)
             let! _ = node.Clients.Health.CheckAsync(Grpc.Health.V1.HealthCheckRequest())
             let! _ = node.Clients.Kv.PutAsync(largePut, root)
             calls |> Array.iter _.Dispose()
         })
 
 /// Runs a hostile site, and dials it as a node does.
-let private dialing (bind: ServiceBinderBase -> unit) (body: Regatta.Protocol.Channels.ChannelSet -> Task<unit>) =
+let private withHostileSite (bind: ServiceBinderBase -> unit) (body: Regatta.Protocol.Channels.ChannelSet -> Task<unit>) =
     task {
         let time, loggers = TimeProvider.System, NullLoggerFactory.Instance
         use meter = new Diagnostics.Metrics.Meter "Test"
 
         let port =
-            Port(CallGuard(CallStatistics meter, loggers.CreateLogger<_>()), Func<_, _> Regatta.Api.Messages.V1Errors.StatusOf)
+            PortCallPolicy(CallGuard(GrpcCallMetrics meter, loggers.CreateLogger<_>()), Func<_, _> Regatta.Api.Messages.V1Errors.StatusOf)
 
-        let connections = ClientConnections(ConnectionLimits(10, 1L <<< 30, 10, 1L <<< 20), time, loggers.CreateLogger<_>())
+        let connections = ClientConnections(ListenerLimits(10, 1L <<< 30, 10, 1L <<< 20), time, loggers.CreateLogger<_>())
         let address = ListenAddress(Net.IPAddress.Loopback, 0)
-        use server = GrpcServer.Build("test", address, null, port, (fun services -> services.Add bind), connections, loggers)
-        do! server.StartAsync never
+        use server = GrpcServerBuilder.Build("test", address, null, port, (fun services -> services.Add bind), connections, loggers)
+        do! server.StartAsync noCancel
         let urls = Collections.Immutable.ImmutableArray.Create(Uri(string server.Address))
         let store = Regatta.Security.CertificateStore.OfSystem
-        use channels = LeaderSiteEndpoints.Open(urls, 1 <<< 20, 0, false, store, Nodes.options "unused" [], time, null)
+        use channels = LeaderSiteChannelFactory.Open(urls, 1 <<< 20, 0, false, store, Nodes.options "unused" [], time, null)
         do! body channels
     }
 
@@ -189,7 +189,7 @@ let private replies =
                 member _.Range(_, _) = Task.FromResult(RangeResponse.Parser.ParseFrom(groups 100_000))
                 member _.Put(_, _) = Task.FromResult(PutResponse(PrevKv = KeyValue(Value = largePut.Value))) }
 
-        dialing (fun binder -> KV.BindService(binder, site)) (fun channels ->
+        withHostileSite (fun binder -> KV.BindService(binder, site)) (fun channels ->
             task {
                 let kv = KV.KVClient channels.Current.Invoker
                 let! grown = Status.ofCall (kv.RangeAsync(RangeRequest()).ResponseAsync)
@@ -202,11 +202,11 @@ let private nested =
     testCase "changes that are nested in an update are refused if they grow too much" (fun () ->
         let update = Regatta.Protocol.Replication.TableUpdate(Commands = ByteString.CopyFrom(groups 100_000))
         update.State <- Regatta.Protocol.Replication.ReplicateResponse()
-        Expect.throwsT<InvalidDataException> (fun () -> PullMessages.Item update |> ignore) "unknown groups")
+        Expect.throwsT<InvalidDataException> (fun () -> ReplicationMessageMapper.ToItem update |> ignore) "unknown groups")
 
 let private early =
     testCase "the parser stops soon after its budget is used up, and gives the budget back" (fun () ->
-        let messages, bomb = RemoteMessages(4L <<< 20), groups 4_000_000
+        let messages, bomb = RemoteMessageParser(4L <<< 20), groups 4_000_000
         let parse (bytes: byte array) = messages.Parse(RangeResponse.Parser, ReadOnlyMemory bytes)
         let before = GC.GetAllocatedBytesForCurrentThread()
         Expect.throwsT<InvalidDataException> (fun () -> parse bomb |> ignore) "unknown groups"

@@ -23,7 +23,7 @@ let private iterate (node: RunningNode) =
     }
 
 /// Receives everything.
-let private rest (call: AsyncServerStreamingCall<RangeResponse>) =
+let private drain (call: AsyncServerStreamingCall<RangeResponse>) =
     Status.ofCall (
         task {
             while! call.ResponseStream.MoveNext CancellationToken.None do
@@ -40,12 +40,12 @@ let tests =
                       let! all = Task.WhenAll [ for i in 1..500 -> Status.ofCall (node.Put("t", $"k{i}", "v")) ]
                       let codes = all |> Array.countBy _.StatusCode |> Map.ofArray
                       let refused = codes |> Map.tryFind StatusCode.ResourceExhausted |> Option.defaultValue 0
-                      let taken = codes |> Map.tryFind StatusCode.OK |> Option.defaultValue 0
+                      let acceptedCount = codes |> Map.tryFind StatusCode.OK |> Option.defaultValue 0
                       Expect.isGreaterThan refused 0 "some were refused"
-                      Expect.isGreaterThan taken 0 "some were taken"
-                      Expect.equal (refused + taken) 500 $"nothing else: %A{codes}"
+                      Expect.isGreaterThan acceptedCount 0 "some were taken"
+                      Expect.equal (refused + acceptedCount) 500 $"nothing else: %A{codes}"
                       let! status = node.Clients.Cluster.StatusAsync(StatusRequest())
-                      Expect.equal status.Tables["t"].Revision (uint64 taken) "a refused write did nothing"
+                      Expect.equal status.Tables["t"].Revision (uint64 acceptedCount) "a refused write did nothing"
                   }))
 
           Nodes.test "a client that does not read for too long loses its view and gets an error, not the end of the stream" (fun () ->
@@ -53,9 +53,9 @@ let tests =
                   task {
                       use! call = iterate node
                       // Receives nothing until the node has cancelled the call.
-                      do! node.Iterations.IdleAsync CancellationToken.None
+                      do! node.Iterations.WaitForIdleAsync CancellationToken.None
 
-                      let! status = rest call
+                      let! status = drain call
                       // CANCELLED or, if Kestrel ends the stream itself, INTERNAL: no status can be sent after a page that the client does
                       // not read.
                       Expect.notEqual status.StatusCode StatusCode.OK "cut off, and not taken for the end of the range"
@@ -66,9 +66,9 @@ let tests =
                   task {
                       use! call = iterate node
                       let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
-                      do! node.Iterations.IdleAsync CancellationToken.None
+                      do! node.Iterations.WaitForIdleAsync CancellationToken.None
 
-                      let! status = rest call
+                      let! status = drain call
                       Expect.notEqual status.StatusCode StatusCode.OK "cut off, and not taken for the end of the range"
                   }))
 

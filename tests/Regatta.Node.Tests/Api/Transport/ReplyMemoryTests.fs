@@ -15,7 +15,7 @@ open Regatta.Node
 open Regatta.Protocol
 open Regatta.Server
 
-let private never = CancellationToken.None
+let private noCancel = CancellationToken.None
 let private mebibyte = 1L <<< 20
 
 /// A node whose limits are those of a small heap.
@@ -23,24 +23,24 @@ let private withHeap (heap: int64) (environment: Startup.NodeEnvironment) (body:
     task {
         use scratch = new Scratch()
         let settings = [ "tables.names", "t"; "etcd.listen", "0=t"; "site-name", "lab" ]
-        let options = Options.MemoryBudgets.Fit(Nodes.options scratch.Path settings, heap * mebibyte)
-        use! node = RegattaNode.StartAsync(options, environment, NullLoggerFactory.Instance, TimeProvider.System, never)
+        let options = Options.MemoryBudgets.ScaleToMemory(Nodes.options scratch.Path settings, heap * mebibyte)
+        use! node = RegattaNode.StartAsync(options, environment, NullLoggerFactory.Instance, TimeProvider.System, noCancel)
         use clients = new Clients(node)
         do! body clients
     }
 
-let private tiny name body = Nodes.test name (fun () -> withHeap 4L (Startup.NodeEnvironment()) body ())
+let private tinyHeapTest name body = Nodes.test name (fun () -> withHeap 4L (Startup.NodeEnvironment()) body ())
 
 /// Returns a function that begins a call at a port of 8 MiB that is far over its limit.
 let private fullPort () =
-    let port = ClientConnections(ConnectionLimits(10, 8L * mebibyte, 10, mebibyte), FakeTimeProvider(), NullLogger<_>.Instance)
-    port.Take(16L * mebibyte)
+    let port = ClientConnections(ListenerLimits(10, 8L * mebibyte, 10, mebibyte), FakeTimeProvider(), NullLogger<_>.Instance)
+    port.ForceReserve(16L * mebibyte)
     let connection = ClientConnection(port, new DefaultConnectionContext())
-    fun () -> CallMemory(connection, Microsoft.AspNetCore.Http.DefaultHttpContext(), Unchecked.defaultof<_>)
+    fun () -> CallMemoryTracker(connection, Microsoft.AspNetCore.Http.DefaultHttpContext(), Unchecked.defaultof<_>)
 
 let private batches =
     testCase "a batch that many followers wait with counts once, and different batches displace the oldest" (fun () ->
-        let waiting, displaced = WaitingMessages 100L, ResizeArray<Task>()
+        let waiting, displaced = MemoryWaiterLimiter 100L, ResizeArray<Task>()
 
         let wait batch =
             waiting.TrackAsync(
@@ -61,28 +61,28 @@ let private dropped =
     Nodes.test "a write whose reply is dropped for lack of memory is reported as applied" (fun () ->
         task {
             let call = fullPort ()
-            let! first = Task.WhenAny [ for _ in 1..3 -> call().TakeFinalReplyAsync(3L * mebibyte).AsTask() ]
+            let! first = Task.WhenAny [ for _ in 1..3 -> call().ReserveWriteReplyAsync(3L * mebibyte).AsTask() ]
 
             try
                 do! first
                 failtest "the reply was kept"
             with :? ServerException as e ->
-                Expect.equal (e.Error.General, string e.Outcome) (ErrorKind.Unknown, "Applied") "the error"
+                Expect.equal (e.Error.GeneralKind, string e.Outcome) (ErrorKind.Unknown, "Applied") "the error"
         })
 
 let private shares =
     testCase "one site gets half of the memory for subscriptions" (fun () ->
-        let limit = Sites.Feed.SubscriptionLimit 2048L
-        let isRefused (site: string) = Expect.throwsT<ServerException> (fun () -> limit.Take site) site
-        limit.Take "a"
+        let limit = Sites.Feed.SubscriptionMemoryLimit 2048L
+        let isRefused (site: string) = Expect.throwsT<ServerException> (fun () -> limit.Acquire site) site
+        limit.Acquire "a"
         isRefused "a"
-        limit.Take "b"
+        limit.Acquire "b"
         isRefused "c"
         limit.Release "a"
-        limit.Take "c")
+        limit.Acquire "c")
 
 let private subscriptions =
-    tiny "refused subscriptions take memory until they are sent, and too many end the stream" (fun clients ->
+    tinyHeapTest "refused subscriptions take memory until they are sent, and too many end the stream" (fun clients ->
         task {
             use call = clients.Log.Follow()
 
@@ -96,7 +96,7 @@ let private subscriptions =
                 do! subscribe 300 (Replication.FollowRequest())
 
                 while refusals.Count < 300 * round do
-                    let! _ = call.ResponseStream.MoveNext never
+                    let! _ = call.ResponseStream.MoveNext noCancel
                     refusals.AddRange call.ResponseStream.Current.Updates
 
             // The node now expects acknowledgements, and soon stops sending. If it ends the stream during a write, that is a reset.
@@ -106,7 +106,7 @@ let private subscriptions =
         })
 
 let private answers =
-    tiny "an etcd write whose reply would exceed the limit of one answer is refused, and writes nothing" (fun clients ->
+    tinyHeapTest "an etcd write whose reply would exceed the limit of one answer is refused, and writes nothing" (fun clients ->
         task {
             let kv = Etcd.KV.KVClient clients.Etcd
             let put key = Etcd.PutRequest(Key = Bytes.text key, Value = Bytes.ofLength 300_000)
@@ -117,17 +117,22 @@ let private answers =
             txn.Success.Add(Etcd.RequestOp(RequestPut = put "c"))
             txn.Success.AddRange(Seq.replicate 2 (Etcd.RequestOp(RequestRange = Etcd.RangeRequest(Key = Bytes.text "c"))))
             let! previous = Status.ofCall (delete "a").ResponseAsync
-            let! own = Status.ofCall (kv.TxnAsync txn).ResponseAsync
-            Expect.allEqual [ previous.StatusCode; own.StatusCode ] StatusCode.ResourceExhausted "previous values, and reads of a put"
+            let! txnStatus = Status.ofCall (kv.TxnAsync txn).ResponseAsync
+
+            Expect.allEqual
+                [ previous.StatusCode; txnStatus.StatusCode ]
+                StatusCode.ResourceExhausted
+                "previous values, and reads of a put"
+
             let! fitting = delete "b"
             Expect.equal fitting.PrevKvs.Count 1 "keys from b on"
         })
 
 let private tables =
     testCase "memory limits the number of tables, unless limits.max-tables is set" (fun () ->
-        let maxTables wanted heap =
-            let options = Options.NodeOptions(OpenFiles = Regatta.Storage.OpenFileLimit(1_000_000L, WantedTables = wanted))
-            Options.MemoryBudgets.Fit(options, heap * mebibyte).OpenFiles.MaxTables
+        let maxTables configured heap =
+            let options = Options.NodeOptions(OpenFiles = Regatta.Storage.OpenFileLimit(1_000_000L, ConfiguredMaxTables = configured))
+            Options.MemoryBudgets.ScaleToMemory(options, heap * mebibyte).OpenFiles.MaxTables
 
         Expect.equal [ maxTables 0 144L; maxTables 0 768L; maxTables 500 144L ] [ 192; 1440; 500 ] "the limits")
 
@@ -157,20 +162,23 @@ let private drafts =
                 let! _ = clients.Kv.PutAsync(V1.PutRequest(Table = Bytes.text "t@draft", Key = Bytes.text "a", Value = Bytes.text "1"))
                 let root, reader = Metadata(), Metadata()
 
-                for who, headers in [ "root", root; "reader", reader ] do
-                    let! created = access.CreateTokenAsync(V1Ext.CreateTokenRequest(Who = who), root)
+                for identity, headers in [ "root", root; "reader", reader ] do
+                    let! created = access.CreateTokenAsync(V1Ext.CreateTokenRequest(Who = identity), root)
                     headers.Add("authorization", $"Bearer {created.Token}")
-                    let! _ = access.GrantAsync(V1Ext.AccessRule(Who = who, Tables = "*", Read = true, Admin = (who = "root")), root)
+
+                    let! _ =
+                        access.GrantAsync(V1Ext.AccessRule(Who = identity, Tables = "*", Read = true, Admin = (identity = "root")), root)
+
                     ()
 
                 let diff = V1Ext.ReleaseDiffRequest(Table = "t")
-                use costly = releases.DiffAsync(diff, reader, Nullable((TimeProvider.System.GetUtcNow() + Nodes.patience).UtcDateTime))
+                use costly = releases.DiffAsync(diff, reader, Nullable((TimeProvider.System.GetUtcNow() + Nodes.testTimeout).UtcDateTime))
                 do! stalled.Task
                 let! _ = releases.DiffAsync(diff, root)
                 let! _ = releases.StartAsync(V1Ext.StartReleaseRequest(Table = "t"), root)
                 Expect.isFalse costly.ResponseAsync.IsCompleted "the dry run has ended"
             }
 
-        withHeap 768L (Startup.NodeEnvironment(Schemas = stallingOnce stalled)) body ())
+        withHeap 768L (Startup.NodeEnvironment(SchemaEvaluator = stallingOnce stalled)) body ())
 
 let tests = testList "memory of replies" [ batches; dropped; shares; subscriptions; answers; tables; drafts ]

@@ -26,7 +26,7 @@ let private requests =
       for timeout in [ "60S"; "60000m"; "60000000u"; "1H"; "S"; "-1S"; "999999999999S" ] do
           $"the timeout {timeout}", "Range", [ "grpc-timeout", timeout ], range "t" "small" ]
 
-let private ask (client: HttpClient) (node: RunningNode) (contentType: string) (method, headers, body) =
+let private send (client: HttpClient) (node: RunningNode) (contentType: string) (method, headers, body) =
     task {
         let request = WireCall.request node.Node.ApiAddress method headers body
         (nonNull request.Content).Headers.ContentType <- Headers.MediaTypeHeaderValue contentType
@@ -34,7 +34,9 @@ let private ask (client: HttpClient) (node: RunningNode) (contentType: string) (
         let! bytes = reply.Content.ReadAsByteArrayAsync()
 
         let listed (all: Headers.HttpResponseHeaders) =
-            Map [ for one in all -> one.Key, (if one.Key = "Date" || one.Key.Contains "staleness" then [] else List.ofSeq one.Value) ]
+            Map
+                [ for header in all ->
+                      header.Key, (if header.Key = "Date" || header.Key.Contains "staleness" then [] else List.ofSeq header.Value) ]
 
         return string reply.Content.Headers.ContentType, listed reply.Headers, bytes, listed reply.TrailingHeaders
     }
@@ -54,8 +56,8 @@ let tests =
 
                       for name, method, headers, body in requests do
                           // Only the library serves this type. It also gets a request whose body is late, so one would not do.
-                          let! expected = ask client node "application/grpc+proto" (method, headers, body)
-                          let! answers = Task.WhenAll [ for _ in 1..30 -> ask client node "application/grpc" (method, headers, body) ]
+                          let! expected = send client node "application/grpc+proto" (method, headers, body)
+                          let! answers = Task.WhenAll [ for _ in 1..30 -> send client node "application/grpc" (method, headers, body) ]
                           answers |> Array.iter (fun answer -> Expect.equal answer expected name)
 
                       Expect.isEmpty (node.Loggers.AtLeast LogLevel.Warning) "warnings"

@@ -18,8 +18,8 @@ open Regatta.Testing
 /// Those of a node, of clients, and of everybody who must not get in.
 let private issued directory =
     let certificates = IssuedCertificates directory
-    certificates.Found "ca"
-    certificates.Found "stranger-ca"
+    certificates.CreateAuthority "ca"
+    certificates.CreateAuthority "stranger-ca"
     certificates.Issue("ca", "node", [ "127.0.0.1" ])
     certificates.Issue("ca", "other-node", [ "127.0.0.2" ])
     certificates.Issue("ca", "client", [])
@@ -77,15 +77,16 @@ let private sitePort (node: RunningNode) certificates =
 
 let private ports =
     [ for port, send in [ "api", clientPort; "replication", sitePort ] do
-          for who, enters in [ None, false; Some "stranger", false; Some "expired", false; Some "other-node", true; Some "client", true ] do
-              let name = who |> Option.map (fun who -> $"the certificate of {who}") |> Option.defaultValue "no certificate"
+          for identity, isAccepted in
+              [ None, false; Some "stranger", false; Some "expired", false; Some "other-node", true; Some "client", true ] do
+              let name = identity |> Option.map (fun identity -> $"the certificate of {identity}") |> Option.defaultValue "no certificate"
 
               yield
-                  Nodes.test $"""the {port} port {(if enters then "accepts" else "refuses")} {name}""" (fun () ->
+                  Nodes.test $"""the {port} port {(if isAccepted then "accepts" else "refuses")} {name}""" (fun () ->
                       withNode [] ignore (fun issued node ->
                           task {
-                              let! result = send node (issued.Store(who, "ca", (if who = Some "expired" then 1.5 else 0.0)))
-                              Expect.equal (Result.isOk result) enters $"the result is %A{result}"
+                              let! result = send node (issued.Store(identity, "ca", (if identity = Some "expired" then 1.5 else 0.0)))
+                              Expect.equal (Result.isOk result) isAccepted $"the result is %A{result}"
                           })) ]
 
 let private clients =
@@ -181,8 +182,8 @@ let private json =
                         return int reply.StatusCode
                     }
 
-                let! stranger = read None
-                Expect.equal stranger 401 "without"
+                let! anonymous = read None
+                Expect.equal anonymous 401 "without"
                 use! plain = http.GetAsync($"{node.Node.RestAddress}/v1/kv/t/a")
                 Expect.equal (int plain.StatusCode) 401 "without, at /v1/kv"
                 let! guess = read (Some "guessed")
@@ -190,8 +191,8 @@ let private json =
                 use channels = channels node.Node.ApiAddress (certificates.Store(Some "client", "ca"))
                 let access = Regatta.Protocol.V1Ext.Access.AccessClient channels.Current.Invoker
                 let! created = access.CreateTokenAsync(Regatta.Protocol.V1Ext.CreateTokenRequest(Who = "alice"))
-                let! known = read (Some created.Token)
-                Expect.equal known 200 "with a token"
+                let! authenticated = read (Some created.Token)
+                Expect.equal authenticated 200 "with a token"
             }))
 
 let private onlyNodes =
@@ -217,7 +218,12 @@ let private onlyNodes =
                     // The port serves no watches.
                     for method in services |> Seq.collect _.Methods |> Seq.filter (fun method -> method.Name <> "Watch") do
                         let headers = Grpc.Core.Metadata()
-                        headers.Add(Regatta.Protocol.Channels.FormatVersionHeader.Name, string Regatta.Core.FormatVersion.Current)
+
+                        headers.Add(
+                            Regatta.Protocol.Channels.FormatVersionHeaderHandler.HeaderName,
+                            string Regatta.Core.FormatVersion.Current
+                        )
+
                         let! status = AccessTests.statusOf port.Current.Invoker method headers
                         Expect.equal status.StatusCode StatusCode.PermissionDenied $"{method.FullName}: {status.Detail}"
                 }))

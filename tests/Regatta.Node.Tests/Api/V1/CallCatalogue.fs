@@ -12,7 +12,7 @@ let rows: Row list =
     @ NodeCalls.rows
 
 /// The settings that a node is started with.
-let settings (setting: Setting) =
+let settings (setting: NodeSetup) =
     match setting with
     | ShortDeadline
     | Table Hangs

@@ -17,7 +17,7 @@ let private matches (pattern: string) (text: string) =
 
 let private check (row: Row) =
     task {
-        let! node = SharedNodes.get row.Setting
+        let! node = SharedNodes.get row.NodeSetup
         let call: Threading.Tasks.Task = row.Send node
         let! status = Status.ofCall call
         Expect.equal status.StatusCode row.Code $"the code; the message is \"{status.Detail}\""
@@ -31,7 +31,7 @@ let private check (row: Row) =
                 let reason = Regatta.Protocol.Channels.ErrorDetails.Of(e).Reason
                 Expect.isNotEmpty reason "the reason"
                 if row.Message.Contains "has no leader" && row.Call = "Put" then Expect.equal reason "NO_LEADER" "the reason"
-                Expect.equal (int (Regatta.Api.Messages.V1Errors.Read e).General) (int row.Code) "the status of the reason"
+                Expect.equal (int (Regatta.Api.Messages.V1Errors.FromRpcException e).GeneralKind) (int row.Code) "the status of the reason"
             | _ -> ()
     }
 

@@ -4,7 +4,7 @@ open System.Threading.Tasks
 open Grpc.Core
 
 /// The node that a row of the catalogue needs. Each has a table `t` that holds the keys `a` to `c`.
-type Setting =
+type NodeSetup =
     | Plain
     /// api.default-deadline is short.
     | ShortDeadline
@@ -37,7 +37,7 @@ type Row =
         Code: StatusCode
         /// The whole message; `...` stands for any text.
         Message: string
-        Setting: Setting
+        NodeSetup: NodeSetup
         Send: RunningNode -> Task
     }
 
@@ -53,7 +53,7 @@ module CallRow =
           When = condition
           Code = code
           Message = message
-          Setting = setting
+          NodeSetup = setting
           Send = send }
 
     /// Any call that the table serves.

@@ -133,8 +133,8 @@ let tests =
                       Expect.equal (keys two.Kvs, two.More, two.Count) ([ "a"; "b" ], true, 2L) "one further key is more"
                       let! three = read (fun request -> request.Limit <- 3L)
                       Expect.equal (three.Kvs.Count, three.More) (3, false) "no further key"
-                      let! one = node.Clients.Kv.RangeAsync(RangeRequest(Table = t, Key = Bytes.text "b", CountOnly = true))
-                      Expect.equal (one.Count, one.Kvs.Count) (1L, 0) "count_only of a key"
+                      let! single = node.Clients.Kv.RangeAsync(RangeRequest(Table = t, Key = Bytes.text "b", CountOnly = true))
+                      Expect.equal (single.Count, single.Kvs.Count) (1L, 0) "count_only of a key"
                       let! bare = node.Clients.Kv.RangeAsync(RangeRequest(Table = t, Key = Bytes.text "b", KeysOnly = true))
 
                       Expect.equal
@@ -313,7 +313,7 @@ let tests =
                       let! second = Status.ofCall (task { let! _ = pages node (all ()) in () })
                       Expect.equal second.StatusCode StatusCode.ResourceExhausted "the first one holds the only place"
                       call.Dispose()
-                      do! node.Iterations.IdleAsync Threading.CancellationToken.None
+                      do! node.Iterations.WaitForIdleAsync Threading.CancellationToken.None
                       let! rest = pages node (all ())
                       Expect.equal (rest |> List.sumBy (fun page -> page.Kvs.Count)) 30 "there is room again"
                   })) ]

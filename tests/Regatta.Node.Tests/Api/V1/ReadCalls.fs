@@ -130,7 +130,7 @@ let private token (table: string) later revision (node: RunningNode) =
     SessionToken.Empty.With(ReadOnlySpan((Bytes.text table).ToByteArray()), &seen).ToString()
 
 /// A token of a session that has seen so many tables that there is no room for more.
-let private full (node: RunningNode) =
+let private fullToken (node: RunningNode) =
     let incarnation = (node.Served.Snapshot.Find "t" |> nonNull).Incarnation
     let seen = SeenTable(incarnation.History, 1_000_000L, 1_000_000_000L)
     let mutable all = SessionToken.Empty
@@ -165,7 +165,7 @@ let private sessions =
           "the session's token is full"
           StatusCode.FailedPrecondition
           "the session has seen ... tables, and its token cannot track any more; start a new session, or use one session per task"
-          (inSession [ "regatta-session", full ] read)
+          (inSession [ "regatta-session", fullToken ] read)
       row
           "any call of KV"
           SmallLimits

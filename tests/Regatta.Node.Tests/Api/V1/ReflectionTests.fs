@@ -7,7 +7,7 @@ open Google.Protobuf.Reflection
 open Grpc.Core
 open Grpc.Reflection.V1
 
-let private ask (node: RunningNode) (request: ServerReflectionRequest) =
+let private query (node: RunningNode) (request: ServerReflectionRequest) =
     task {
         use call = ServerReflection.ServerReflectionClient(node.Clients.Invoker).ServerReflectionInfo()
         do! call.RequestStream.WriteAsync request
@@ -19,7 +19,7 @@ let private ask (node: RunningNode) (request: ServerReflectionRequest) =
 
 let private services (node: RunningNode) =
     task {
-        let! reply = ask node (ServerReflectionRequest(ListServices = ""))
+        let! reply = query node (ServerReflectionRequest(ListServices = ""))
         return reply.ListServicesResponse.Service |> Seq.map _.Name |> Seq.sort |> List.ofSeq
     }
 
@@ -37,7 +37,7 @@ let private sort (files: FileDescriptorProto list) =
 /// The file that defines a symbol with all that it imports, as descriptors, from reflection alone.
 let private descriptors (node: RunningNode) (symbol: string) =
     task {
-        let! reply = ask node (ServerReflectionRequest(FileContainingSymbol = symbol))
+        let! reply = query node (ServerReflectionRequest(FileContainingSymbol = symbol))
         let files = reply.FileDescriptorResponse.FileDescriptorProto |> Seq.map FileDescriptorProto.Parser.ParseFrom |> List.ofSeq
         return FileDescriptor.BuildFromByteStrings(sort files |> Seq.map _.ToByteString())
     }

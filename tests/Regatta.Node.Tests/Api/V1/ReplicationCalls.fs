@@ -71,7 +71,7 @@ let private replications =
           "invalid chain_hash: must be empty or 16 bytes"
       row
           "Replicate"
-          (Setting.Table(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
+          (NodeSetup.Table(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
           "the table has no leader"
           StatusCode.Unavailable
           "node 1: the table has no leader..."
@@ -91,13 +91,13 @@ let private snapshots =
           "too many Snapshot.Stream calls are running on this node (the limit is 1); try again later"
           (fun node ->
               task {
-                  use _ = node.Snapshots.Take()
+                  use _ = node.Snapshots.Acquire()
                   do! snapshot t node
               }
               :> Task)
       row
           "Snapshot.Stream"
-          (Setting.Table(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
+          (NodeSetup.Table(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
           "the table has no leader"
           StatusCode.Unavailable
           "node 1: the table has no leader..."
@@ -142,14 +142,14 @@ let private anyFiles (node: RunningNode) =
     node.Clients.Snapshot.FilesAsync(FilesRequest(Table = t, HistoryId = Bytes.ofLength 16, Fetch = Bytes.ofLength 16)).ResponseAsync
     :> Task
 
-let private asks (call: uint32) (message: byte array) (request: FilesRequest) =
+let private setCall (call: uint32) (message: byte array) (request: FilesRequest) =
     request.Call <- call
     request.Request <- ByteString.CopyFrom message
 
 let private fileCalls =
     let ok condition send = row "Snapshot.Files" Plain condition StatusCode.OK "" send
     let refused condition message change = row "Snapshot.Files" Plain condition invalid message (files change)
-    let nobody = Array.create 16 7uy
+    let unknownId = Array.create 16 7uy
 
     [ ok "opens the table's files" (files ignore)
       refused "`table` is empty" "table must be set" (fun request -> request.Table <- ByteString.Empty)
@@ -174,12 +174,12 @@ let private fileCalls =
           StatusCode.FailedPrecondition
           "cannot send a snapshot: incarnation .../7 of table '...' was requested, but the sending site has incarnation ...; it may have been recreated or restored"
           (files (fun request -> request.Incarnation <- 7UL))
-      refused "`call` is not a call for files" "Call 5 is not a call for files." (asks 5u [||])
-      refused "`call` is unknown" "Call 255 is not a call for files." (asks UInt32.MaxValue [||])
-      refused "opens with an empty request" "A request to open a snapshot is malformed: ..." (asks 24u [||])
-      refused "opens with a garbled request" "A request to open a snapshot is malformed: ..." (asks 24u [| 1uy; 255uy |])
-      refused "reads with a garbled request" "A request to read from a snapshot is malformed: ..." (asks 25u [| 9uy |])
-      refused "closes with a garbled request" "A request to close a snapshot is malformed: ..." (asks 26u [| 1uy |])
+      refused "`call` is not a call for files" "Call 5 is not a call for files." (setCall 5u [||])
+      refused "`call` is unknown" "Call 255 is not a call for files." (setCall UInt32.MaxValue [||])
+      refused "opens with an empty request" "A request to open a snapshot is malformed: ..." (setCall 24u [||])
+      refused "opens with a garbled request" "A request to open a snapshot is malformed: ..." (setCall 24u [| 1uy; 255uy |])
+      refused "reads with a garbled request" "A request to read from a snapshot is malformed: ..." (setCall 25u [| 9uy |])
+      refused "closes with a garbled request" "A request to close a snapshot is malformed: ..." (setCall 26u [| 1uy |])
       row
           "Snapshot.Files"
           Plain
@@ -189,19 +189,19 @@ let private fileCalls =
           (fun node ->
               task {
                   let! opened = filesOf node ignore
-                  let! _ = filesOf node (asks 25u (FileMessages.read (FileMessages.idIn opened.Reply) 999))
+                  let! _ = filesOf node (setCall 25u (FileMessages.read (FileMessages.idIn opened.Reply) 999))
                   ()
               }
               :> Task)
-      ok "reads from a snapshot that was closed; `reply` says so" (files (asks 25u (FileMessages.read nobody 0)))
-      ok "closes a snapshot that was closed" (files (asks 26u (FileMessages.close nobody)))
+      ok "reads from a snapshot that was closed; `reply` says so" (files (setCall 25u (FileMessages.read unknownId 0)))
+      ok "closes a snapshot that was closed" (files (setCall 26u (FileMessages.close unknownId)))
       row
           "Snapshot.Files"
           Plain
           "opens a snapshot at a future revision; `reply` says so"
           StatusCode.OK
           ""
-          (files (asks 24u (FileMessages.openAt 1_000_000L)))
+          (files (setCall 24u (FileMessages.openAt 1_000_000L)))
       row
           "Snapshot.Files"
           Dropped
@@ -216,7 +216,7 @@ let private metadata =
     [ row "Metadata.Get" Plain "the tables" StatusCode.OK "" get
       row
           "Metadata.Get"
-          (Setting.Catalogue(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
+          (NodeSetup.Catalogue(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
           "the catalogue has no leader"
           StatusCode.Unavailable
           "node 1: the table has no leader..."
@@ -226,14 +226,14 @@ let private metadata =
       row "Metadata.Probe" Plain "the table does not exist" StatusCode.NotFound "table not found" (probe (Bytes.text "none"))
       row
           "Metadata.Probe"
-          (Setting.Table(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
+          (NodeSetup.Table(Refuses(GroupFailure.NoLeader, "node 1: the table has no leader")))
           "the table has no leader"
           StatusCode.Unavailable
           "node 1: the table has no leader..."
           (probe t)
       row
           "Metadata.Probe"
-          (Setting.Table Hangs)
+          (NodeSetup.Table Hangs)
           "the deadline passed before the leadership was confirmed"
           StatusCode.DeadlineExceeded
           "the deadline passed: the node could not confirm in time that its data is current; try again, or use a serializable (local) read"

@@ -25,10 +25,10 @@ let private incarnation (node: RunningNode) (table: string) =
         return reply.Tables[table].Incarnation
     }
 
-let private onDisk (node: RunningNode) = List.sort (List.ofSeq (node.Host :> Regatta.Tables.Hosting.IGroupHost).OnDisk)
+let private onDisk (node: RunningNode) = List.sort (List.ofSeq (node.Host :> Regatta.Tables.Hosting.IGroupHost).GroupsOnDisk)
 
 /// Why it does not start.
-let private notStarted (prepare: FaultyHost -> unit) path =
+let private startError (prepare: FaultyHost -> unit) path =
     task {
         try
             use! _ = Nodes.startWith prepare path []
@@ -59,8 +59,8 @@ let tests =
                       let! _ = node.Put("t", "k", "old")
                       let! before = incarnation node "t"
                       let! _ = drop node "t"
-                      let! gone = Status.ofCall (node.Get("t", "k"))
-                      Expect.equal gone.StatusCode StatusCode.NotFound "a deleted table is unknown"
+                      let! status = Status.ofCall (node.Get("t", "k"))
+                      Expect.equal status.StatusCode StatusCode.NotFound "a deleted table is unknown"
                       Expect.equal (onDisk node) [ 1L ] "its data is gone when the call is answered"
                       let! second = node.Create "t"
                       Expect.isGreaterThan second first "a group id never comes back"
@@ -96,13 +96,13 @@ let tests =
           Nodes.test "calls to a table that is being deleted end with a documented status" (fun () ->
               Nodes.using [ "tables.names", "t" ] (fun node ->
                   task {
-                      let mutable going = true
+                      let mutable isRunning = true
 
                       let write () =
                           task {
                               let seen = List<Status>()
 
-                              while going do
+                              while isRunning do
                                   let! status = Status.ofCall (node.Put("t", "k", "v"))
                                   seen.Add status
 
@@ -112,7 +112,7 @@ let tests =
                       let writers = Task.WhenAll [ for _ in 1..8 -> write () ]
                       let! _ = node.Put("t", "k", "v")
                       let! _ = drop node "t"
-                      going <- false
+                      isRunning <- false
                       let! seen = writers
                       let codes = seen |> Seq.concat |> Seq.map _.StatusCode |> Seq.distinct |> List.ofSeq
                       let allowed = [ StatusCode.OK; StatusCode.NotFound; StatusCode.Unavailable; StatusCode.Unknown ]
@@ -146,8 +146,12 @@ let tests =
                   Expect.equal (List.ofSeq after.Tables.Keys) (List.ofSeq before.Tables.Keys) "the tables"
 
                   for name in before.Tables.Keys do
-                      let was, is = before.Tables[name], after.Tables[name]
-                      Expect.equal (is.Revision, is.Incarnation, is.ChainHash) (was.Revision, was.Incarnation, was.ChainHash) name
+                      let oldTable, newTable = before.Tables[name], after.Tables[name]
+
+                      Expect.equal
+                          (newTable.Revision, newTable.Incarnation, newTable.ChainHash)
+                          (oldTable.Revision, oldTable.Incarnation, oldTable.ChainHash)
+                          name
 
                   let! value = node.Get("a", "k50")
                   Expect.equal value (Some "v50") "the data"
@@ -199,7 +203,7 @@ let tests =
 
                   let history =
                       use directory = NodeDirectory.Open(scratch.Path, NodeRole.Leader, 1L, Nullable())
-                      directory.Identity.History
+                      directory.Identity.HistoryId
 
                   do!
                       task {
@@ -216,12 +220,12 @@ let tests =
                   Expect.equal (onDisk node) [ 1L; 10001L ] "the number is the new table's"
                   let! value = node.Get("first", "old")
                   Expect.isNone value "the new table is empty"
-                  let aside = IO.Path.Combine(scratch.Path, "quarantine", "10001")
-                  Expect.isTrue (IO.Directory.Exists(IO.Path.Combine(aside, "states"))) "the old data is kept"
+                  let quarantinePath = IO.Path.Combine(scratch.Path, "quarantine", "10001")
+                  Expect.isTrue (IO.Directory.Exists(IO.Path.Combine(quarantinePath, "states"))) "the old data is kept"
 
                   let warned =
                       node.Loggers.AtLeast Microsoft.Extensions.Logging.LogLevel.Warning
-                      |> Array.filter (fun entry -> entry.Message.Contains aside)
+                      |> Array.filter (fun entry -> entry.Message.Contains quarantinePath)
 
                   Expect.hasLength warned 1 "one warning, which says where"
               })
@@ -240,7 +244,7 @@ let tests =
 
                   IO.File.WriteAllText(IO.Path.Combine(scratch.Path, "quarantine"), "a file where the directory should be")
 
-                  let! reason = notStarted ignore scratch.Path
+                  let! reason = startError ignore scratch.Path
 
                   Expect.stringContains reason "group 10001" "which"
                   Expect.stringContains reason "could not be moved to quarantine" "why"
@@ -249,7 +253,7 @@ let tests =
 
           Nodes.test "a start reports a failed disk, also while a table waits for other nodes" (fun () ->
               task {
-                  for isWhole, why in [ false, "Input/output error"; true, "the disk is gone" ] do
+                  for failsWholeNode, expectedReason in [ false, "Input/output error"; true, "the disk is gone" ] do
                       use scratch = new Scratch()
 
                       do!
@@ -259,13 +263,13 @@ let tests =
                           }
 
                       let prepare (host: FaultyHost) =
-                          host.Waits <- Some "waits"
-                          host.Fails <- Some "fails"
-                          host.FailsAsAWhole <- isWhole
+                          host.BlockedTable <- Some "waits"
+                          host.FailingTable <- Some "fails"
+                          host.FailsWholeNode <- failsWholeNode
 
-                      let! reason = notStarted prepare scratch.Path
+                      let! reason = startError prepare scratch.Path
 
-                      Expect.stringContains reason why "why it does not start"
+                      Expect.stringContains reason expectedReason "why it does not start"
               })
 
           Nodes.test "a start that waits for the catalogue reports a failed disk as the reason" (fun () ->
@@ -276,7 +280,7 @@ let tests =
                       host.Set("catalogue", Refuses(GroupFailure.Stopped, "The table's group has stopped."))
                       host.Fail "the disk is gone"
 
-                  let! reason = notStarted prepare scratch.Path
+                  let! reason = startError prepare scratch.Path
 
                   Expect.equal reason "the disk is gone" "why it does not start"
               })
@@ -284,9 +288,9 @@ let tests =
           Nodes.test "a creation that waits for other nodes is reported as done when the node stops" (fun () ->
               task {
                   use scratch = new Scratch()
-                  use! node = Nodes.startWith (fun host -> host.Waits <- Some "waits") scratch.Path []
+                  use! node = Nodes.startWith (fun host -> host.BlockedTable <- Some "waits") scratch.Path []
                   let creating = Status.ofCall (node.Create "waits")
-                  do! node.Host.HasToWait.Task
+                  do! node.Host.StartBlocked.Task
                   do! node.Node.StopAsync()
                   let! status = creating
                   Expect.equal status.StatusCode StatusCode.Unknown "not one that says that nothing has happened"
@@ -305,9 +309,9 @@ let tests =
           Nodes.test "the start of a table that waits for other nodes ends when the table is deleted" (fun () ->
               task {
                   use scratch = new Scratch()
-                  use! node = Nodes.startWith (fun host -> host.Waits <- Some "waits") scratch.Path []
+                  use! node = Nodes.startWith (fun host -> host.BlockedTable <- Some "waits") scratch.Path []
                   let creating = node.Create "waits"
-                  do! node.Host.HasToWait.Task
+                  do! node.Host.StartBlocked.Task
                   let! refusal = Status.ofCall (drop node "waits")
                   Expect.stringContains refusal.Detail "was not changed" "a table that may still open"
                   node.Host.HasLostDisk <- true

@@ -16,9 +16,9 @@ open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Testing
 
-let private rule who tables rights =
+let private rule identity tables rights =
     AccessRule(
-        Who = who,
+        Who = identity,
         Tables = tables,
         Read = List.contains "read" rights,
         Write = List.contains "write" rights,
@@ -27,38 +27,38 @@ let private rule who tables rights =
 
 let private access (node: RunningNode) = Access.AccessClient node.Clients.Invoker
 
-let private bearing token =
+let private bearerHeaders token =
     let headers = Grpc.Core.Metadata()
     headers.Add("authorization", $"Bearer {token}")
     headers
 
 /// The metadata of an identity with a new token, created while there are no rules or by an administrator.
-let private identify (node: RunningNode) headers who =
+let private createIdentity (node: RunningNode) headers identity =
     task {
-        let! reply = (access node).CreateTokenAsync(CreateTokenRequest(Who = who), headers = headers)
-        return bearing reply.Token
+        let! reply = (access node).CreateTokenAsync(CreateTokenRequest(Who = identity), headers = headers)
+        return bearerHeaders reply.Token
     }
 
 /// A node with the identities root, reader, writer and nobody, and rules for table t.
 let private withRules (body: RunningNode -> Map<string, Metadata> -> Task<unit>) =
     Nodes.using [ "tables.names", "t"; "etcd.listen", "0=t" ] (fun node ->
         task {
-            let! root = identify node (Metadata()) "root"
+            let! root = createIdentity node (Metadata()) "root"
             let! _ = (access node).GrantAsync(rule "root" "*" [ "admin" ], root)
             let mutable headers = Map [ "unknown", Metadata(); "root", root ]
 
-            for who in [ "reader"; "writer"; "nobody" ] do
-                let! identified = identify node root who
-                headers <- headers.Add(who, identified)
+            for identity in [ "reader"; "writer"; "nobody" ] do
+                let! identified = createIdentity node root identity
+                headers <- headers.Add(identity, identified)
 
-            let grant who tables rights = task { return! (access node).GrantAsync(rule who tables rights, headers["root"]) }
+            let grant identity tables rights = task { return! (access node).GrantAsync(rule identity tables rights, headers["root"]) }
             let! _ = grant "reader" "t" [ "read" ]
             let! _ = grant "writer" "t" [ "write" ]
             do! body node headers
         })
 
 /// The least that a call needs: "" is open to everybody, and "identity" needs no right.
-let private least =
+let private requiredRights =
     Map
         [ "KV.Range", "read"
           "KV.IterateRange", "read"
@@ -145,7 +145,7 @@ let private least =
           "ServerReflection.ServerReflectionInfo", "" ]
 
 /// The same for the port of etcd's clients.
-let private leastOfEtcd =
+let private requiredEtcdRights =
     Map
         [ "KV.Range", "read"
           "KV.Put", "write"
@@ -177,14 +177,14 @@ let private leastOfEtcd =
           "Auth.AuthStatus", ""
           "Auth.Authenticate", "" ]
 
-let private servedForEtcd =
+let private etcdServices =
     [ for file in
           [ Regatta.Protocol.Etcd.KV.Descriptor.File
             Regatta.Protocol.Etcd.Lock.Descriptor.File
             Regatta.Protocol.Etcd.Election.Descriptor.File ] do
           yield! file.Services ]
 
-let private served =
+let private services =
     [ KV.Descriptor
       Cluster.Descriptor
       Tables.Descriptor
@@ -237,8 +237,8 @@ let private bytes = Marshallers.Create<byte array>(id, id)
 /// The status of a call's first answer.
 let statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) =
     task {
-        use ending = new CancellationTokenSource()
-        let options = CallOptions(headers, cancellationToken = ending.Token)
+        use cancellation = new CancellationTokenSource()
+        let options = CallOptions(headers, cancellationToken = cancellation.Token)
         let body = (request method.InputType).ToByteArray()
         let raw kind = Method<byte array, byte array>(kind, method.Service.FullName, method.Name, bytes, bytes)
 
@@ -274,7 +274,7 @@ let statusOf (port: CallInvoker) (method: MethodDescriptor) (headers: Metadata) 
                 }
             )
 
-        ending.Cancel()
+        cancellation.Cancel()
         return status
     }
 
@@ -294,24 +294,24 @@ let private rights =
                 let! _ = node.Clients.Kv.PutAsync(PutRequest(Table = Bytes.text "t", Key = Bytes.text "a/1"), headers["root"])
 
                 let ports =
-                    [ for service in served -> node.Clients.Invoker, least, service
-                      for service in servedForEtcd -> node.Clients.Etcd, leastOfEtcd, service ]
+                    [ for service in services -> node.Clients.Invoker, requiredRights, service
+                      for service in etcdServices -> node.Clients.Etcd, requiredEtcdRights, service ]
 
                 // Administrators come last, because they change things.
-                for who, has in [ "unknown", []; "nobody", []; "reader", [ "read" ]; "writer", [ "write" ] ] do
-                    for port, least, service in ports do
+                for identity, granted in [ "unknown", []; "nobody", []; "reader", [ "read" ]; "writer", [ "write" ] ] do
+                    for port, required, service in ports do
                         for method in service.Methods do
                             let name = $"{service.Name}.{method.Name}"
-                            let needed = Expect.wantSome (least.TryFind name) $"{name} is missing in this table"
-                            let! status = statusOf port method headers[who]
+                            let needed = Expect.wantSome (required.TryFind name) $"{name} is missing in this table"
+                            let! status = statusOf port method headers[identity]
 
-                            let isAllowed = needed = "" || (needed = "identity" && who <> "unknown") || List.contains needed has
+                            let isAllowed = needed = "" || (needed = "identity" && identity <> "unknown") || List.contains needed granted
 
                             if isForbidden status = isAllowed then
-                                wrong <- $"{name} by {who}: {status.StatusCode} {status.Detail}" :: wrong
+                                wrong <- $"{name} by {identity}: {status.StatusCode} {status.Detail}" :: wrong
 
-                            if isForbidden status && (who = "unknown") <> isAnonymous status then
-                                wrong <- $"{name} by {who}: {status.StatusCode}" :: wrong
+                            if isForbidden status && (identity = "unknown") <> isAnonymous status then
+                                wrong <- $"{name} by {identity}: {status.StatusCode}" :: wrong
 
                 Expect.equal wrong [] "calls with another result"
             }))
@@ -320,7 +320,7 @@ let private administrators =
     Nodes.test "an administrator of all tables may make every call" (fun () ->
         withRules (fun node headers ->
             task {
-                for service in served do
+                for service in services do
                     for method in service.Methods do
                         // It would end the others' rights.
                         if method.Name <> "DeleteTokens" then
@@ -340,9 +340,9 @@ let private etcdMaintenance =
                 let! _ = maintenance.DefragmentAsync(Regatta.Protocol.Etcd.DefragmentRequest(), headers["root"])
                 let auth = Regatta.Protocol.Etcd.Auth.AuthClient node.Clients.Etcd
 
-                for who, revision in [ "nobody", 1L; "unknown", 0L ] do
-                    let! status = auth.AuthStatusAsync(Regatta.Protocol.Etcd.AuthStatusRequest(), headers[who])
-                    Expect.equal (status.Enabled, status.Header.Revision) (true, revision) who
+                for identity, revision in [ "nobody", 1L; "unknown", 0L ] do
+                    let! status = auth.AuthStatusAsync(Regatta.Protocol.Etcd.AuthStatusRequest(), headers[identity])
+                    Expect.equal (status.Enabled, status.Header.Revision) (true, revision) identity
             }))
 
 let private lockOut =
@@ -355,7 +355,7 @@ let private lockOut =
                         Expect.equal status.StatusCode StatusCode.FailedPrecondition status.Detail
                     }
 
-                let! root = identify node (Metadata()) "root"
+                let! root = createIdentity node (Metadata()) "root"
                 do! isRefused ((access node).GrantAsync(rule "bob" "t" [ "read" ], root))
                 do! isRefused ((access node).GrantAsync(rule "rot" "*" [ "admin" ], root))
                 do! isRefused ((access node).GrantAsync(rule "root" "*" [ "admin" ]))
@@ -377,14 +377,14 @@ let private tokens =
                         return status.StatusCode <> StatusCode.Unauthenticated
                     }
 
-                let! early = identify node (Metadata()) "root"
-                let! former = identify node (Metadata()) "root"
-                let! _ = (access node).GrantAsync(rule "root" "*" [ "admin" ], former)
+                let! early = createIdentity node (Metadata()) "root"
+                let! previous = createIdentity node (Metadata()) "root"
+                let! _ = (access node).GrantAsync(rule "root" "*" [ "admin" ], previous)
                 let! isEarlyKnown = isKnown early
                 Expect.isFalse isEarlyKnown "anybody may have created it"
-                let! present = identify node former "root"
+                let! present = createIdentity node previous "root"
                 let! _ = (access node).DeleteTokensAsync(DeleteTokensRequest(Who = "root"), present)
-                let! isFormerKnown = isKnown former
+                let! isFormerKnown = isKnown previous
                 let! isPresentKnown = isKnown present
                 Expect.equal (isFormerKnown, isPresentKnown) (false, true) "the former one and the one in use"
             }))
@@ -402,12 +402,12 @@ let private forwarded =
     Nodes.test "a write at a follower site is decided by the rights of its client" (fun () ->
         withRules (fun leader headers ->
             task {
-                use away = new Scratch()
+                use followerDir = new Scratch()
                 use relay = new Relay()
-                relay.LeadTo(Followers.portOf leader)
-                use! follower = Followers.start away.Path relay.Address []
+                relay.ForwardTo(Followers.portOf leader)
+                use! follower = Followers.start followerDir.Path relay.Address []
                 let put = PutRequest(Table = Bytes.text "t", Key = Bytes.text "a", Value = Bytes.text "1")
-                let write who = Status.ofCall (follower.Clients.Kv.PutAsync(put, headers = headers[who]).ResponseAsync)
+                let write identity = Status.ofCall (follower.Clients.Kv.PutAsync(put, headers = headers[identity]).ResponseAsync)
 
                 // Until the rules have arrived.
                 do!
@@ -435,9 +435,9 @@ let private watches =
                 prefixed.Prefix <- Bytes.text "a"
                 let! _ = (access node).GrantAsync(prefixed, headers["root"])
 
-                let watch (who: string) =
+                let watch (identity: string) =
                     task {
-                        let call = node.Clients.Kv.Watch(headers = headers[who])
+                        let call = node.Clients.Kv.Watch(headers = headers[identity])
 
                         do!
                             call.RequestStream.WriteAsync(
@@ -445,11 +445,11 @@ let private watches =
                             )
 
                         let! _ = call.ResponseStream.MoveNext CancellationToken.None
-                        Expect.isTrue call.ResponseStream.Current.Created $"{who} may watch"
+                        Expect.isTrue call.ResponseStream.Current.Created $"{identity} may watch"
 
                         Expect.equal
                             call.ResponseStream.Current.ChainHash.IsEmpty
-                            (who = "nobody")
+                            (identity = "nobody")
                             "the hash of the whole table is for those who may read all of it"
 
                         return call
@@ -494,7 +494,7 @@ let private refusals =
             )
 
         task {
-            use log = new AuditLog(path, withWrites = false, logger = NullLogger<AuditLog>.Instance)
+            use log = new AuditLog(path, includesWrites = false, logger = NullLogger<AuditLog>.Instance)
 
             for _ in 1..15 do
                 log.AddRefused(entry 1L "one of many")
@@ -513,10 +513,10 @@ let private emptyTransaction =
     Nodes.test "an empty transaction needs the right to read, because it shows the revision" (fun () ->
         withRules (fun node headers ->
             task {
-                let run who =
+                let run identity =
                     KV
                         .KVClient(node.Clients.Invoker)
-                        .TxnAsync(TxnRequest(Table = ByteString.CopyFromUtf8 "t"), headers[who])
+                        .TxnAsync(TxnRequest(Table = ByteString.CopyFromUtf8 "t"), headers[identity])
                         .ResponseAsync
 
                 let! _ = run "reader"

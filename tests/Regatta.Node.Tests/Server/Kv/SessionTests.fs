@@ -20,18 +20,18 @@ let private headers (tokens: string list) =
         (tokens |> List.iter (fun token -> all.Add(name, token))
          all)
 
-let private within (seconds: float) = Nullable(DateTime.UtcNow.AddSeconds seconds)
+let private deadlineIn (seconds: float) = Nullable(DateTime.UtcNow.AddSeconds seconds)
 let private tokenIn (trailers: Metadata) = trailers.GetValue name |> Option.ofObj
 
 /// A call's reply with the token that it brought.
-let private answered (call: AsyncUnaryCall<'reply>) =
+let private replyAndToken (call: AsyncUnaryCall<'reply>) =
     task {
         let! reply = call.ResponseAsync
         return reply, tokenIn (call.GetTrailers()) |> Option.defaultWith (fun () -> failtest "no token")
     }
 
 /// How a call fails, with the token that it brought.
-let private refused (call: AsyncUnaryCall<'reply>) =
+let private statusAndToken (call: AsyncUnaryCall<'reply>) =
     task {
         try
             let! _ = call.ResponseAsync
@@ -41,18 +41,18 @@ let private refused (call: AsyncUnaryCall<'reply>) =
     }
 
 let private put (node: RunningNode) tokens (table: string) key value =
-    answered (
+    replyAndToken (
         node.Clients.Kv.PutAsync(PutRequest(Table = Bytes.text table, Key = Bytes.text key, Value = Bytes.text value), headers tokens)
     )
 
 let private range (node: RunningNode) tokens (table: string) key =
-    node.Clients.Kv.RangeAsync(RangeRequest(Table = Bytes.text table, Key = Bytes.text key), headers tokens, within 30.0)
+    node.Clients.Kv.RangeAsync(RangeRequest(Table = Bytes.text table, Key = Bytes.text key), headers tokens, deadlineIn 30.0)
 
 let private valueOf (reply: RangeResponse) = reply.Kvs |> Seq.tryHead |> Option.map _.Value.ToStringUtf8()
 
 let private get node tokens table key =
     task {
-        let! reply, token = answered (range node tokens table key)
+        let! reply, token = replyAndToken (range node tokens table key)
         return valueOf reply, token
     }
 
@@ -65,7 +65,7 @@ let private seenAt (node: RunningNode) (table: string) (token: string) =
         seen |> Option.ofNullable |> Option.map (fun seen -> seen.Number = incarnation.Number, seen.Revision)
     | _, _, problem -> failtest $"{problem}"
 
-let private ahead (node: RunningNode) (table: string) revision =
+let private tokenAhead (node: RunningNode) (table: string) revision =
     let incarnation = (node.Served.Snapshot.Find table |> nonNull).Incarnation
     let seen = SeenTable(incarnation.History, incarnation.Number, revision)
     SessionToken.Empty.With(ReadOnlySpan((Bytes.text table).ToByteArray()), &seen).ToString()
@@ -84,14 +84,14 @@ let private oneNode =
                   Expect.equal (seenAt node "t" token) (Some(true, 2L)) "after a put"
 
                   let! _, token =
-                      answered (
+                      replyAndToken (
                           node.Clients.Kv.DeleteRangeAsync(DeleteRangeRequest(Table = t, Key = Bytes.text "none"), headers [ token ])
                       )
 
                   Expect.equal (seenAt node "t" token) (Some(true, 3L)) "after a delete"
                   let txn = TxnRequest(Table = t)
                   txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = Bytes.text "c")))
-                  let! _, token = answered (node.Clients.Kv.TxnAsync(txn, headers [ token ]))
+                  let! _, token = replyAndToken (node.Clients.Kv.TxnAsync(txn, headers [ token ]))
                   Expect.equal (seenAt node "t" token) (Some(true, 4L)) "after a transaction"
                   let! _ = node.Put("t", "d", "elsewhere")
                   let! _, token = get node [ token ] "t" "a"
@@ -110,7 +110,7 @@ let private oneNode =
                   Expect.equal (seenAt node "t" token) (Some(true, 6L)) "after a stream"
                   let! _, token = put node [ token ] "other" "k" "v"
                   Expect.equal (seenAt node "t" token, seenAt node "other" token) (Some(true, 6L), Some(true, 1L)) "two tables"
-                  let! status, kept = refused (range node [ token ] "none" "k")
+                  let! status, kept = statusAndToken (range node [ token ] "none" "k")
                   Expect.equal (status.StatusCode, kept) (StatusCode.NotFound, Some token) "an error takes nothing away"
               }))
 
@@ -118,17 +118,17 @@ let private oneNode =
           withTables (fun node ->
               task {
                   let! _ = node.Put("t", "k", "old")
-                  let token = ahead node "t" 2L
+                  let token = tokenAhead node "t" 2L
                   let reading = TxnRequest(Table = t, Consistency = Consistency.Local)
                   reading.Success.Add(RequestOp(RequestRange = RequestOp.Types.Range(Key = Bytes.text "k")))
                   let single = (range node [ token ] "t" "k").ResponseAsync
-                  let txn = node.Clients.Kv.TxnAsync(reading, headers [ token ], within 30.0).ResponseAsync
+                  let txn = node.Clients.Kv.TxnAsync(reading, headers [ token ], deadlineIn 30.0).ResponseAsync
 
                   use pages =
                       node.Clients.Kv.IterateRange(
                           RangeRequest(Table = t, Key = Bytes.zero, RangeEnd = Bytes.zero),
                           headers [ token ],
-                          within 30.0
+                          deadlineIn 30.0
                       )
 
                   let page = pages.ResponseStream.MoveNext()
@@ -147,11 +147,11 @@ let private oneNode =
       Nodes.test "several tokens in one or more headers are merged" (fun () ->
           withTables (fun node ->
               task {
-                  let! _, one = put node [ "" ] "t" "k" "1"
+                  let! _, firstToken = put node [ "" ] "t" "k" "1"
                   let! _, two = put node [ "" ] "other" "k" "1"
-                  let! _, three = put node [ one ] "t" "k" "2"
+                  let! _, three = put node [ firstToken ] "t" "k" "2"
 
-                  for sent in [ [ one; two; three ]; [ three; two; one ]; [ $"{one}, {two},{three}" ] ] do
+                  for sent in [ [ firstToken; two; three ]; [ three; two; firstToken ]; [ $"{firstToken}, {two},{three}" ] ] do
                       let! _, merged = get node sent "t" "k"
                       Expect.equal (seenAt node "t" merged, seenAt node "other" merged) (Some(true, 2L), Some(true, 1L)) "both"
               }))
@@ -162,15 +162,18 @@ let private oneNode =
                   let! _, token = put node [ "" ] "t" "k" "old"
                   let! _, token = put node [ token ] "other" "k" "v"
                   let! _ = node.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t"))
-                  let! gone, token = refused (range node [ token ] "t" "k")
-                  Expect.equal gone.StatusCode StatusCode.NotFound "deleted"
+                  let! deletedStatus, token = statusAndToken (range node [ token ] "t" "k")
+                  Expect.equal deletedStatus.StatusCode StatusCode.NotFound "deleted"
                   let! _ = node.Create "t"
                   let! revision = node.Put("t", "k", "new")
                   let before = Option.get token
-                  let! status, token = refused (range node [ before ] "t" "k")
+                  let! status, token = statusAndToken (range node [ before ] "t" "k")
                   Expect.equal status.StatusCode StatusCode.FailedPrecondition "another life"
                   Expect.stringContains status.Detail "was deleted and created again" "why"
-                  let! write, _ = refused (node.Clients.Kv.PutAsync(PutRequest(Table = t, Key = Bytes.text "k"), headers [ before ]))
+
+                  let! write, _ =
+                      statusAndToken (node.Clients.Kv.PutAsync(PutRequest(Table = t, Key = Bytes.text "k"), headers [ before ]))
+
                   Expect.equal write.StatusCode StatusCode.FailedPrecondition "a write, too"
                   let! value, token = get node [ Option.get token ] "t" "k"
                   Expect.equal value (Some "new") "goes on"
@@ -182,14 +185,14 @@ let private oneNode =
               }))
 
       Nodes.test "a call to a table that was seen at another leader site is refused once" (fun () ->
-          withTables (fun one ->
+          withTables (fun first ->
               withTables (fun two ->
                   task {
-                      let! _, token = put one [ "" ] "t" "k" "one"
+                      let! _, token = put first [ "" ] "t" "k" "one"
                       let! _ = two.Put("t", "k", "two")
                       let! other, token = get two [ token ] "other" "k"
                       Expect.isNone other "a table that was not seen there"
-                      let! status, token = refused (range two [ token ] "t" "k")
+                      let! status, token = statusAndToken (range two [ token ] "t" "k")
                       Expect.equal status.StatusCode StatusCode.FailedPrecondition "another history"
                       Expect.stringContains status.Detail "another deployment, or the leader site was created again" "why"
                       let! value, _ = get two [ Option.get token ] "t" "k"
@@ -232,7 +235,7 @@ let private sites =
 
                   let isRefused what (call: AsyncUnaryCall<'reply>) =
                       task {
-                          let! status, token = refused call
+                          let! status, token = statusAndToken call
                           Expect.equal status.StatusCode StatusCode.FailedPrecondition what
                           Expect.stringContains status.Detail "was deleted and created again" $"{what}: why"
 
@@ -261,7 +264,7 @@ let private sites =
                       let! _, token = put leader [ token ] "t" "k" "new"
                       let request = RangeRequest(Table = t, Key = Bytes.text "k")
                       // The node's own deadline: a client's might pass before it has heard the node.
-                      let! status, kept = refused (follower.Clients.Kv.RangeAsync(request, headers [ token ]))
+                      let! status, kept = statusAndToken (follower.Clients.Kv.RangeAsync(request, headers [ token ]))
                       Expect.equal (status.StatusCode, kept) (StatusCode.Unavailable, Some token) "not here"
 
                       Expect.stringContains
@@ -269,23 +272,23 @@ let private sites =
                           "this node has revision 1 of the table, but min_revision or the session requires 2"
                           "what is missing"
 
-                      let asked = headers [ token ]
-                      asked.Add("regatta-forward", "true")
-                      let! reply, seen = answered (follower.Clients.Kv.RangeAsync(request, asked, within 30.0))
+                      let metadata = headers [ token ]
+                      metadata.Add("regatta-forward", "true")
+                      let! reply, seen = replyAndToken (follower.Clients.Kv.RangeAsync(request, metadata, deadlineIn 30.0))
                       Expect.equal (valueOf reply, seen) (Some "new", token) "Range"
 
                       use pages =
                           follower.Clients.Kv.IterateRange(
                               RangeRequest(Table = t, Key = Bytes.zero, RangeEnd = Bytes.zero),
-                              asked,
-                              within 30.0
+                              metadata,
+                              deadlineIn 30.0
                           )
 
                       let! _ = pages.ResponseStream.MoveNext()
                       Expect.equal (valueOf pages.ResponseStream.Current) (Some "new") "IterateRange"
                       let txn = TxnRequest(Table = t, Consistency = Consistency.Local)
                       txn.Success.Add(RequestOp(RequestRange = RequestOp.Types.Range(Key = Bytes.text "k")))
-                      let! reply, _ = answered (follower.Clients.Kv.TxnAsync(txn, asked, within 30.0))
+                      let! reply, _ = replyAndToken (follower.Clients.Kv.TxnAsync(txn, metadata, deadlineIn 30.0))
                       Expect.equal (reply.Responses[0].ResponseRange.Kvs[0].Value.ToStringUtf8()) "new" "Txn"
                       let! local = follower.Get("t", "k")
                       Expect.equal local (Some "old") "without a session, what is here"
@@ -301,15 +304,15 @@ let private sites =
 
       Nodes.test "a write that was applied but did not arrive by the deadline is in the session's token" (fun () ->
           task {
-              use home = new Scratch()
-              use away = new Scratch()
-              use! leader = Nodes.start home.Path [ "tables.names", "t" ]
-              use! follower = start away.Path (string leader.Node.ReplicationAddress) []
+              use leaderDir = new Scratch()
+              use followerDir = new Scratch()
+              use! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
+              use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) []
               let! revision = leader.Put("t", "k", "old")
               let! _ = read follower "t" "k" revision
               follower.Host.Set("t", Hangs)
               let request = PutRequest(Table = t, Key = Bytes.text "k", Value = Bytes.text "new")
-              let! status, token = refused (follower.Clients.Kv.PutAsync(request, headers [ "" ]))
+              let! status, token = statusAndToken (follower.Clients.Kv.PutAsync(request, headers [ "" ]))
               Expect.equal status.StatusCode StatusCode.DeadlineExceeded "not here"
               Expect.equal (seenAt leader "t" (Option.get token)) (Some(true, 2L)) "known to the session"
           }) ]
@@ -323,29 +326,29 @@ let private globals =
                   follower.Host.Set("t", Hangs)
                   let! revision = leader.Put("t", "k", "new")
                   let request = RangeRequest(Table = t, Key = Bytes.text "k", Consistency = Consistency.Global)
-                  let! reply = follower.Clients.Kv.RangeAsync(request, deadline = within 30.0)
+                  let! reply = follower.Clients.Kv.RangeAsync(request, deadline = deadlineIn 30.0)
                   Expect.equal (valueOf reply, reply.Header.Revision) (Some "new", revision) "Range"
                   let all = RangeRequest(Table = t, Key = Bytes.zero, RangeEnd = Bytes.zero, Consistency = Consistency.Global)
-                  use pages = follower.Clients.Kv.IterateRange(all, deadline = within 30.0)
+                  use pages = follower.Clients.Kv.IterateRange(all, deadline = deadlineIn 30.0)
                   let! _ = pages.ResponseStream.MoveNext()
                   Expect.equal (valueOf pages.ResponseStream.Current) (Some "new") "IterateRange"
                   let! more = pages.ResponseStream.MoveNext()
                   Expect.isFalse more "its end"
                   let txn = TxnRequest(Table = t, Consistency = Consistency.Global)
                   txn.Success.Add(RequestOp(RequestRange = RequestOp.Types.Range(Key = Bytes.text "k")))
-                  let! reply = follower.Clients.Kv.TxnAsync(txn, deadline = within 30.0)
+                  let! reply = follower.Clients.Kv.TxnAsync(txn, deadline = deadlineIn 30.0)
                   Expect.equal (reply.Responses[0].ResponseRange.Kvs[0].Value.ToStringUtf8()) "new" "Txn"
                   txn.Consistency <- Consistency.Local
-                  let! reply = follower.Clients.Kv.TxnAsync(txn, deadline = within 30.0)
+                  let! reply = follower.Clients.Kv.TxnAsync(txn, deadline = deadlineIn 30.0)
                   Expect.equal (reply.Responses[0].ResponseRange.Kvs[0].Value.ToStringUtf8()) "old" "a LOCAL one does not ask"
               }))
 
       Nodes.test "without the leader site GLOBAL reads fail with a reason, and other reads are served" (fun () ->
           task {
-              use home = new Scratch()
-              use away = new Scratch()
-              let! leader = Nodes.start home.Path [ "tables.names", "t" ]
-              use! follower = start away.Path (string leader.Node.ReplicationAddress) []
+              use leaderDir = new Scratch()
+              use followerDir = new Scratch()
+              let! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
+              use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) []
               let! revision = leader.Put("t", "k", "v")
               let! _ = read follower "t" "k" revision
               let request = RangeRequest(Table = t, Key = Bytes.text "k", Consistency = Consistency.Global)
@@ -364,11 +367,11 @@ let private globals =
                   "the leader site's words"
 
               do! (leader :> IAsyncDisposable).DisposeAsync()
-              let! status = Status.ofCall (follower.Clients.Kv.RangeAsync(request, deadline = within 30.0).ResponseAsync)
+              let! status = Status.ofCall (follower.Clients.Kv.RangeAsync(request, deadline = deadlineIn 30.0).ResponseAsync)
               Expect.equal status.StatusCode StatusCode.Unavailable "away"
               Expect.stringContains status.Detail "no node of the leader site answers" "why"
               Expect.stringContains status.Detail "reads from this site's own copy still work" "what to do"
-              use pages = follower.Clients.Kv.IterateRange(request, deadline = within 30.0)
+              use pages = follower.Clients.Kv.IterateRange(request, deadline = deadlineIn 30.0)
               let! status = Status.ofCall (pages.ResponseStream.MoveNext())
               Expect.equal status.StatusCode StatusCode.Unavailable "a stream"
               let! local = follower.Get("t", "k")

@@ -15,8 +15,8 @@ open Regatta.Testing
 
 let private t = Bytes.text "t"
 let private request = PutRequest(Table = t, Key = Bytes.text "k", Value = Bytes.text "v")
-let private soon () = Nullable(DateTime.UtcNow.AddSeconds 3.0)
-let private oneWay = TimeSpan.FromMilliseconds 50.0
+let private shortDeadline () = Nullable(DateTime.UtcNow.AddSeconds 3.0)
+let private oneWayDelay = TimeSpan.FromMilliseconds 50.0
 
 /// The status that a call fails with, and the outcome in its trailers.
 let private failure (call: Task) =
@@ -28,25 +28,25 @@ let private failure (call: Task) =
             return e.Status, e.Trailers.GetValue "regatta-write-outcome" |> Option.ofObj
     }
 
-let private failed (kv: KV.KVClient) = failure (kv.PutAsync(request, deadline = soon ()).ResponseAsync)
+let private failed (kv: KV.KVClient) = failure (kv.PutAsync(request, deadline = shortDeadline ()).ResponseAsync)
 
 let private outcomes =
     [ Nodes.test "is reported to a client 100 ms away before the client's deadline" (fun () ->
           Nodes.using [ "tables.names", "t" ] (fun node ->
               task {
                   use! relay = Task.FromResult(new Relay())
-                  relay.LeadTo(Some node.Node.ApiAddress.Port)
-                  relay.Delay oneWay
+                  relay.ForwardTo(Some node.Node.ApiAddress.Port)
+                  relay.Delay oneWayDelay
                   use channel = GrpcChannel.ForAddress relay.Address
-                  let far = KV.KVClient channel
-                  let! _ = far.PutAsync request
+                  let remoteClient = KV.KVClient channel
+                  let! _ = remoteClient.PutAsync request
                   node.Host.Set("t", Leaderless)
-                  let! status, outcome = failed far
+                  let! status, outcome = failed remoteClient
                   Expect.equal status.StatusCode StatusCode.DeadlineExceeded "the deadline passed"
                   Expect.stringContains status.Detail "nothing was written" "the node's words"
                   Expect.equal outcome (Some "not-applied") "for programs"
                   node.Host.Set("t", Hangs)
-                  let! status, outcome = failed far
+                  let! status, outcome = failed remoteClient
                   Expect.stringContains status.Detail "may or may not have been applied" "the node's words"
                   Expect.equal outcome None "not known"
               }))
@@ -55,7 +55,7 @@ let private outcomes =
           using [] (fun leader relay follower ->
               task {
                   let! _ = follower.Clients.Kv.PutAsync request
-                  relay.Delay oneWay
+                  relay.Delay oneWayDelay
                   leader.Host.Set("t", Leaderless)
                   let! status, outcome = failed follower.Clients.Kv
                   Expect.equal status.StatusCode StatusCode.DeadlineExceeded "the deadline passed"
@@ -165,10 +165,10 @@ let private severalSteps =
 /// A leader site and a follower site, both with an etcd port for the table, which has revision 2 or more.
 let private withEtcd (body: RunningNode -> RunningNode -> Task<unit>) =
     task {
-        use home = new Scratch()
-        use away = new Scratch()
-        use! leader = Nodes.start home.Path [ "tables.names", "t"; "etcd.listen", "0=t" ]
-        use! follower = start away.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
+        use leaderDir = new Scratch()
+        use followerDir = new Scratch()
+        use! leader = Nodes.start leaderDir.Path [ "tables.names", "t"; "etcd.listen", "0=t" ]
+        use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) [ "etcd.listen", "0=t" ]
         let! _ = leader.Put("t", "k", "1")
         let! _ = leader.Put("t", "k", "2")
         let! _ = read follower "t" "k" 2UL

@@ -22,18 +22,18 @@ let private table =
     { new ITableReader with
         member _.Revision = 210L
         member _.Break = HistoryBreak(200L, 110L, 100L)
-        member _.ReadChain revision = ChainRead(revision >= 5L, ChainHash(chainAt (List.find ((<=) revision) revisions)), 5L)
+        member _.ReadChainHash revision = ChainHashLookup(revision >= 5L, ChainHash(chainAt (List.find ((<=) revision) revisions)), 5L)
         member _.Epoch = failwith "not used"
         member _.Get(_, _) = failwith "not used"
         member _.OpenChanges(_, _) = failwith "not used"
-        member _.Times = failwith "not used"
+        member _.RevisionTimes = failwith "not used"
         member _.OpenView() = failwith "not used" }
 
 let private reportAt revision (change: SiteReport -> unit) =
     let site = SiteReport(AgeMs = 1000UL)
 
     site.Positions.Add(
-        TablePosition(Table = "t", Incarnation = 7UL, Revision = uint64 revision, ChainHash = WireBytes.Hash(chainAt revision))
+        TablePosition(Table = "t", Incarnation = 7UL, Revision = uint64 revision, ChainHash = WireBytes.EncodeHash(chainAt revision))
     )
 
     change site
@@ -64,7 +64,7 @@ let private untilPresent sites (node: RunningNode) table revision =
 
 let private manyTables =
     Nodes.test "a table is added to the reports on request, and clients see no chain hashes" (fun () ->
-        let names = [ for number in 0 .. TablePositions.MostTables -> $"t%02d{number}" ]
+        let names = [ for number in 0 .. TablePositionTracker.MaxTrackedTables -> $"t%02d{number}" ]
 
         Nodes.using [ "tables.names", String.concat "," names ] (fun leader ->
             task {
@@ -89,10 +89,13 @@ let tests =
         "sites with a revision"
         [ for condition, revision, site, expected in verdicts do
               testCase $"the answer is {expected} for a site that {condition}" (fun () ->
-                  Expect.equal (RevisionSites.Judge(site, "t", 7L, table, revision).Presence) expected "the answer")
+                  Expect.equal (RevisionPropagationCheck.GetPresence(site, "t", 7L, table, revision).Presence) expected "the answer")
 
           testCase "future revisions, and those that any history break may have skipped, are refused" (fun () ->
-              let accepted = [ 1L .. 220L ] |> List.filter (fun revision -> isNull (RevisionSites.Objection(table, uint64 revision)))
+              let accepted =
+                  [ 1L .. 220L ]
+                  |> List.filter (fun revision -> isNull (RevisionPropagationCheck.ValidateRevision(table, uint64 revision)))
+
               Expect.equal accepted revisions "the revisions of the table")
 
           Tier.medium manyTables ]

@@ -21,7 +21,8 @@ open Regatta.Tables
 let private t = Bytes.text "t"
 let private withTable body = Nodes.using [ "tables.names", "t" ] body
 
-let private past id revision = NodeHashes.Failed(id, revision, ServerError(ErrorKind.OutOfRange, $"node {id} has passed it"))
+let private pastRevisionError id revision =
+    ReplicaHashes.Failed(id, revision, ServerError(ErrorKind.OutOfRange, $"node {id} has passed it"))
 
 /// Answers only after the request was cancelled.
 let private stopped id revision token =
@@ -31,7 +32,7 @@ let private stopped id revision token =
         with :? OperationCanceledException ->
             ()
 
-        return NodeHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "stopped"))
+        return ReplicaHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "stopped"))
     }
 
 let private together =
@@ -39,11 +40,11 @@ let private together =
           withTable (fun node ->
               task {
                   let! _ = node.Put("t", "a", "1")
-                  let asked = ConcurrentQueue<int64 * int64>()
+                  let requests = ConcurrentQueue<int64 * int64>()
 
                   let hash id revision token =
                       task {
-                          asked.Enqueue(id, revision)
+                          requests.Enqueue(id, revision)
 
                           match id, revision with
                           | 3L, 1L ->
@@ -52,21 +53,21 @@ let private together =
                                   let! _ = node.Put("t", "a", "1")
                                   ()
 
-                              return past id revision
+                              return pastRevisionError id revision
                           | _, 1L -> return! stopped id revision token
                           | _ ->
                               try
                                   do! (node.Served.Get t).Group.WaitForRevisionAsync(revision, token)
-                                  return NodeHashes(id, revision, content revision, chain 1L, null)
+                                  return ReplicaHashes(id, revision, content revision, chain 1L, null)
                               with :? OperationCanceledException ->
                                   // The puts below were slow; there is another try.
-                                  return NodeHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "it has not come"))
+                                  return ReplicaHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "it has not come"))
                       }
 
                   let calling = (hashing hash noHash node).TableHash(TableHashRequest(Table = t), direct ())
 
                   // A put that comes before would be the newest.
-                  while asked.IsEmpty && not calling.IsCompleted do
+                  while requests.IsEmpty && not calling.IsCompleted do
                       do! Task.Yield()
 
                   while not calling.IsCompleted do
@@ -76,7 +77,7 @@ let private together =
                   let! reply = calling
                   let revisions = [ for node in reply.Nodes -> node.Revision, node.Hash.Length ] |> List.distinct
                   Expect.equal revisions [ reply.Header.Revision, 16 ] "one for all"
-                  let tried = asked |> Seq.map snd |> Seq.distinct |> List.ofSeq
+                  let tried = requests |> Seq.map snd |> Seq.distinct |> List.ofSeq
                   Expect.equal tried[0] 1L "at first the newest"
                   Expect.isGreaterThanOrEqual tried[1] (6L + 2L * 5L) "then twice what had come meanwhile"
               }))
@@ -85,20 +86,20 @@ let private together =
           withTable (fun node ->
               task {
                   let! _ = node.Put("t", "a", "1")
-                  let asked = ConcurrentQueue<int64>()
+                  let requests = ConcurrentQueue<int64>()
 
                   let hash id revision token =
                       task {
-                          if id = 1L then asked.Enqueue revision
+                          if id = 1L then requests.Enqueue revision
 
-                          match asked.Count, id with
-                          | 1, 2L -> return past id revision
+                          match requests.Count, id with
+                          | 1, 2L -> return pastRevisionError id revision
                           | 2, _ -> return! stopped id revision token
-                          | _ -> return NodeHashes(id, revision, content revision, chain 1L, null)
+                          | _ -> return ReplicaHashes(id, revision, content revision, chain 1L, null)
                       }
 
                   let! reply = (hashing hash noHash node).TableHash(TableHashRequest(Table = t), direct ())
-                  Expect.equal (List.ofSeq asked) [ 1L; 3L; 1L ] "what was tried"
+                  Expect.equal (List.ofSeq requests) [ 1L; 3L; 1L ] "what was tried"
                   Expect.equal [ for node in reply.Nodes -> node.Revision ] [ 1UL; 1UL; 1UL ] "what was compared"
               }))
 
@@ -106,7 +107,7 @@ let private together =
           Nodes.using [ "tables.names", "t"; "api.default-deadline", "100ms" ] (fun node ->
               task {
                   let gaveUp = TaskCompletionSource()
-                  let hashes id revision = NodeHashes(id, revision, content revision, chain 1L, null)
+                  let hashes id revision = ReplicaHashes(id, revision, content revision, chain 1L, null)
                   let history id revision token = if id = 3L then stopped id revision token else Task.FromResult(hashes id revision)
 
                   let hash id revision (token: CancellationToken) =
@@ -124,8 +125,10 @@ let private together =
       Nodes.test "if a node has passed the requested revision, all return only the chain hash" (fun () ->
           withTable (fun node ->
               task {
-                  let hash id revision token = if id = 2L then Task.FromResult(past id revision) else stopped id revision token
-                  let history id revision _ = Task.FromResult(NodeHashes(id, revision, Nullable(), chain 8L, null))
+                  let hash id revision token =
+                      if id = 2L then Task.FromResult(pastRevisionError id revision) else stopped id revision token
+
+                  let history id revision _ = Task.FromResult(ReplicaHashes(id, revision, Nullable(), chain 8L, null))
                   let! reply = (hashing hash history node).TableHash(TableHashRequest(Table = t, Revision = 5UL), direct ())
 
                   Expect.equal
@@ -139,24 +142,25 @@ type private Link(answer: ReadOnlyMemory<byte> -> CancellationToken -> Task<Read
     let work = ConcurrentQueue<Task>()
     member _.Work = work.ToArray()
 
-    interface ISiteLink with
+    interface ISitePeerRpc with
         member _.Nodes = ImmutableArray.Create(1L, 2L)
-        member _.Unreachable = ImmutableArray.Empty
-        member _.AddressOf _ = ""
-        member _.AnswerBy _ = ()
+        member _.UnreachableNodeDescriptions = ImmutableArray.Empty
+        member _.GetAddress _ = ""
+        member _.SetHandler _ = ()
 
-        member _.AskAsync(_, question, token) =
-            let answering = answer question CancellationToken.None
-            work.Enqueue answering
-            answering.WaitAsync token
+        member _.CallAsync(_, request, token) =
+            let response = answer request CancellationToken.None
+            work.Enqueue response
+            response.WaitAsync token
 
 /// What nodes 1 and 2 ask each other of a table that both find on the running node.
 let private between (node: RunningNode) =
-    let first = node.PartWith<PeerRequests>()
-    let link = Link(fun question token -> first.AnswerAsync(question, token))
+    let first = node.CreateService<PeerRequestHandler>()
+    let link = Link(fun request token -> first.HandleAsync(request, token))
     let options = ServerOptions(RaftNodeId = 2L)
 
-    SiteNodes(SiteRpc(link, options, TimeProvider.System), link, options, NodeAddresses(options, link), TableHashing options) :> ISiteCalls,
+    NodeAdminClient(PeerRpcClient(link, options, TimeProvider.System), link, options, NodeAddresses(options, link), TableHashing options)
+    :> INodeAdminClient,
     link
 
 let private asking =
@@ -167,21 +171,21 @@ let private asking =
                   let! _ = node.Put("t", "a", "2")
                   let table = node.Served.Get t
                   let second, _ = between node
-                  let! here = second.HashAsync(2L, table, 2L, CancellationToken.None)
-                  let! there = second.HashAsync(1L, table, 2L, CancellationToken.None)
+                  let! local = second.HashAsync(2L, table, 2L, CancellationToken.None)
+                  let! remote = second.HashAsync(1L, table, 2L, CancellationToken.None)
 
                   Expect.equal
-                      (there.NodeId, there.Revision, there.Content, there.Chain, there.Failure)
-                      (1L, 2L, here.Content, here.Chain, null)
+                      (remote.NodeId, remote.Revision, remote.ContentHash, remote.Chain, remote.Failure)
+                      (1L, 2L, local.ContentHash, local.Chain, null)
                       "content and history"
 
-                  Expect.isTrue here.Content.HasValue "with the content"
-                  let! past = second.HashAsync(1L, table, 1L, CancellationToken.None)
-                  Expect.isTrue past.IsPast "a moment that has passed"
-                  let! history = second.ChainAsync(1L, table, 1L, CancellationToken.None)
-                  Expect.equal (history.Revision, history.Content.HasValue, history.Failure) (1L, false, null) "the history is there"
-                  let! own = second.ChainAsync(2L, table, 1L, CancellationToken.None)
-                  Expect.equal history.Chain own.Chain "and the same"
+                  Expect.isTrue local.ContentHash.HasValue "with the content"
+                  let! pastRevisionError = second.HashAsync(1L, table, 1L, CancellationToken.None)
+                  Expect.isTrue pastRevisionError.IsPastRevision "a moment that has passed"
+                  let! history = second.GetChainHashAsync(1L, table, 1L, CancellationToken.None)
+                  Expect.equal (history.Revision, history.ContentHash.HasValue, history.Failure) (1L, false, null) "the history is there"
+                  let! localChain = second.GetChainHashAsync(2L, table, 1L, CancellationToken.None)
+                  Expect.equal history.Chain localChain.Chain "and the same"
               }))
 
       Nodes.test "a cancelled request is cancelled at the other node, too" (fun () ->
@@ -193,13 +197,13 @@ let private asking =
                   for behaviour, revision in [ Works, 99L; Endless, 1L ] do
                       node.Host.Set("t", behaviour)
                       use source = new CancellationTokenSource()
-                      let asked = link.Work.Length
-                      let asking = second.HashAsync(1L, node.Served.Get t, revision, source.Token)
-                      Expect.isFalse link.Work[asked].IsCompleted $"{behaviour}: it is worked on"
+                      let workIndex = link.Work.Length
+                      let pending = second.HashAsync(1L, node.Served.Get t, revision, source.Token)
+                      Expect.isFalse link.Work[workIndex].IsCompleted $"{behaviour}: it is worked on"
                       source.Cancel()
-                      let! answer = asking
+                      let! answer = pending
                       Expect.stringContains (string answer.Failure) "node 1 did not answer" "what the caller is told"
-                      do! link.Work[asked].WaitAsync(TimeSpan.FromSeconds 60.0)
+                      do! link.Work[workIndex].WaitAsync(TimeSpan.FromSeconds 60.0)
               })) ]
 
 let tests = testList "hashes of a table" (together @ asking)

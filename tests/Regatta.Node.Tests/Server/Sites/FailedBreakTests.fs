@@ -25,7 +25,7 @@ let private restored (path: string) =
 let private expectBreak (node: RunningNode) (table: string) =
     task {
         let! revision = node.Put(table, "k", "new")
-        Expect.isGreaterThan (int64 revision) HistoryBreak.Lowest $"the next revision of {table}"
+        Expect.isGreaterThan (int64 revision) HistoryBreak.MinTargetRevision $"the next revision of {table}"
     }
 
 let private refused (group: string) =

@@ -34,7 +34,7 @@ let tests =
               for _ in 1..2 do
                   let attempts =
                       [ for now in 0..50..1200 do
-                            if gate.IsOpen time then
+                            if gate.CanRetry time then
                                 gate.RecordFailure time
                                 now
 

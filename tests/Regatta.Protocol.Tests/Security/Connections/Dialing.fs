@@ -15,20 +15,20 @@ let private first = IPAddress.Parse "127.0.0.2"
 let private second = IPAddress.Loopback
 let private attemptDelay = TimeSpan.FromMilliseconds 250.
 let private named listener = DnsEndPoint("eu.test", portOf listener)
-let private dialer (clock: Clock) addresses = Dialer(phaseTimeout, clock, Names = resolvingTo addresses)
+let private dialer (clock: Clock) addresses = Dialer(phaseTimeout, clock, Resolver = resolvingTo addresses)
 
 let private addresses =
     [ case "the addresses of a name alternate between IPv6 and IPv4" (fun () ->
           task {
               let all = [ for text in [ "fd00::2"; "fd00::1"; "fd00::3"; "10.0.0.1"; "10.0.0.1" ] -> IPAddress.Parse text ]
-              let! sorted = (resolvingTo all).ResolveAsync("eu.test", none)
+              let! sorted = (resolvingTo all).ResolveAsync("eu.test", noCancel)
               Expect.equal (Array.map string sorted) [| "fd00::2"; "10.0.0.1"; "fd00::1"; "fd00::3" |] "the order"
           })
 
       case "an address that refuses is skipped without delay" (fun () ->
           task {
               use server = listen ()
-              use! socket = (dialer (Clock()) [ IPAddress.IPv6Loopback; second ]).ConnectAsync(named server, none)
+              use! socket = (dialer (Clock()) [ IPAddress.IPv6Loopback; second ]).ConnectAsync(named server, noCancel)
               Expect.equal socket.RemoteEndPoint server.LocalEndpoint "the address"
           })
 
@@ -41,13 +41,13 @@ let private addresses =
               use _backlog = new TcpClient(string first, portOf server)
               dead.Server.Poll(-1, SelectMode.SelectRead) |> ignore
               let clock = Clock()
-              let connecting = (dialer clock [ first; second ]).ConnectAsync(named server, none)
+              let connecting = (dialer clock [ first; second ]).ConnectAsync(named server, noCancel)
               do! clock.Expire attemptDelay
               use! socket = connecting
               Expect.equal socket.RemoteEndPoint server.LocalEndpoint "the address"
-              let alone = (dialer clock [ first ]).ConnectAsync(named server, none)
+              let singleAddress = (dialer clock [ first ]).ConnectAsync(named server, noCancel)
               clock.Advance phaseTimeout
-              let! failure = failureOf alone
+              let! failure = failureOf singleAddress
               Expect.equal failure "TCP connection timed out" "the error"
           })
 
@@ -64,7 +64,7 @@ let private addresses =
                       return socket
                   }
 
-              let connecting = (dialer clock [ first; second ]).ConnectAsync<Socket>(named server, handshake, none)
+              let connecting = (dialer clock [ first; second ]).ConnectAsync<Socket>(named server, handshake, noCancel)
               do! stalled.Task
               do! clock.Expire attemptDelay
               do! clock.Expire(phaseTimeout / 3.)
@@ -85,14 +85,14 @@ let private slowLookup =
                 lookups.Add(TaskCompletionSource<IPAddress array>())
                 (Seq.last lookups).Task
 
-            let dialer = Dialer(phaseTimeout, clock, Names = NameLookup(resolve, clock))
-            let connecting = dialer.ConnectAsync(named server, none)
+            let dialer = Dialer(phaseTimeout, clock, Resolver = HostNameResolver(resolve, clock))
+            let connecting = dialer.ConnectAsync(named server, noCancel)
             do! clock.Expire phaseTimeout
             let! failure = failureOf connecting
             Expect.equal failure "name lookup timed out" "the first attempt"
             lookups[0].SetResult [| second |]
-            use! _socket = dialer.ConnectAsync(named server, none)
-            let third = dialer.ConnectAsync(named server, none)
+            use! _socket = dialer.ConnectAsync(named server, noCancel)
+            let third = dialer.ConnectAsync(named server, noCancel)
             lookups[1].SetException(SocketException(int SocketError.HostNotFound))
             let! failure = failureOf third
             Expect.equal failure "name lookup failed: unknown host" "the third attempt"
@@ -120,10 +120,10 @@ let private handshakeReads =
             use client = new TcpClient("127.0.0.1", portOf server)
             use! socket = server.AcceptSocketAsync()
             let clock = Clock()
-            use stream = new MonitoredStream(client.Client, phaseTimeout, ReadActivity(), clock)
+            use stream = new ActivityTrackingStream(client.Client, phaseTimeout, SocketReadCounter(), clock)
 
             for share in [ 0.9; 0.9; 1. ] do
-                let reading = stream.ReadAsync(Memory [| 0uy |], none).AsTask()
+                let reading = stream.ReadAsync(Memory [| 0uy |], noCancel).AsTask()
                 clock.Advance(share * phaseTimeout)
                 if share < 1. then send socket "x"
                 let! _ = Task.WhenAny [| reading |]

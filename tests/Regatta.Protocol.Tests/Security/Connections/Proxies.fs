@@ -14,7 +14,7 @@ let private read (url: string) (exclusions: string) =
     nonNull (HttpsProxy.Read(fun name -> variables.TryFind name |> Option.toObj))
 
 let private urlOf proxy = $"http://me:s%%33c/r@t@127.0.0.1:{portOf proxy}/"
-let private dialer (clock: Clock) url = Dialer(phaseTimeout, clock, Proxy = read url "", Names = resolvingTo [ IPAddress.Loopback ])
+let private dialer (clock: Clock) url = Dialer(phaseTimeout, clock, Proxy = read url "", Resolver = resolvingTo [ IPAddress.Loopback ])
 let private established = "HTTP/1.0 200 Connection established\r\nVia: test\r\n\r\n"
 
 /// A multicast address, to which TCP fails without sending a packet.
@@ -83,7 +83,7 @@ let private fallbacks =
                       }
 
                   let connecting =
-                      (dialer clock (urlOf proxy)).ConnectAsync<Socket>(DnsEndPoint("eu.test", portOf server), handshake, none)
+                      (dialer clock (urlOf proxy)).ConnectAsync<Socket>(DnsEndPoint("eu.test", portOf server), handshake, noCancel)
 
                   use! accepted = proxy.AcceptSocketAsync()
                   let! _ = receive accepted
@@ -97,7 +97,7 @@ let private errors =
         task {
             use proxy = listen ()
             use closed = Ports.Take()
-            let connect url = failureOf ((dialer (Clock()) url).ConnectAsync(DnsEndPoint("eu.test", closed.Base), none))
+            let connect url = failureOf ((dialer (Clock()) url).ConnectAsync(DnsEndPoint("eu.test", closed.Base), noCancel))
             let expected reason = $"through HTTPS_PROXY: {reason}; directly: connection refused"
 
             for reply, reason in

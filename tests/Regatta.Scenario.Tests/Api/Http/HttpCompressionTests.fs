@@ -10,7 +10,7 @@ open Expecto
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private large = String.replicate 3000 "\"ä€<\n"
+let private largeValue = String.replicate 3000 "\"ä€<\n"
 let private gzip = "Accept-Encoding", "gzip"
 let private key = "/v1/kv/default/large"
 
@@ -37,10 +37,10 @@ let private textOf (response: HttpResponseMessage) =
     }
 
 let private withValue name (body: Node -> Task<unit>) =
-    drill name (fun fleet ->
+    onRealNodes name (fun fleet ->
         task {
             let! node = fleet.Leader()
-            let! _ = node.Put("large", large)
+            let! _ = node.Put("large", largeValue)
             do! body node
         })
 
@@ -76,11 +76,11 @@ let private untouched =
 
             use! watch = send node (get "/v1/watch/default?key=large") [ gzip ]
             use events = new StreamReader(watch.Content.ReadAsStream())
-            let! _ = node.Put("large", large + "changed")
+            let! _ = node.Put("large", largeValue + "changed")
             let mutable line = ""
 
             while not (line.Contains "changed") do
-                let! next = events.ReadLineAsync().WaitAsync patience
+                let! next = events.ReadLineAsync().WaitAsync testTimeout
                 line <- nonNull next
         })
 
@@ -93,9 +93,9 @@ let private conditions =
             Expect.equal (int compressed.StatusCode, weak) (200, "W/" + strong) "the whole value"
 
             for tag in [ strong; weak ] do
-                use! known = send node (get key) [ gzip; "If-None-Match", tag ]
-                Expect.equal (int known.StatusCode, string known.Headers.ETag) (304, tag) "an unchanged value"
-                Expect.sequenceEqual known.Headers.Vary [ "Prefer"; "Accept-Encoding" ] "Vary"
+                use! revalidated = send node (get key) [ gzip; "If-None-Match", tag ]
+                Expect.equal (int revalidated.StatusCode, string revalidated.Headers.ETag) (304, tag) "an unchanged value"
+                Expect.sequenceEqual revalidated.Headers.Vary [ "Prefer"; "Accept-Encoding" ] "Vary"
 
             for expected in [ 200; 412 ] do
                 use! written = send node ("PUT", key, "new") [ "If-Match", weak ]

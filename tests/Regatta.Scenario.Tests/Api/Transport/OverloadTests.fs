@@ -10,21 +10,21 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private never = CancellationToken.None
+let private noCancellation = CancellationToken.None
 
 /// An import keeps the parts of a batch until the last one arrives.
-let private hoard (invoker: CallInvoker) =
+let private holdImportMemory (invoker: CallInvoker) =
     task {
         let part = V1Ext.ImportApplyRequest(Table = "default", More = true)
         part.Changes.Add(V1Ext.ImportedKey(Kv = Mvcc.KeyValue(Value = ByteString.CopyFrom(Array.zeroCreate<byte> 100_000))))
-        let calls = List.init 30 (fun _ -> V1Ext.Import.ImportClient(invoker).Apply(patiently ()))
+        let calls = List.init 30 (fun _ -> V1Ext.Import.ImportClient(invoker).Apply(withTestTimeout ()))
 
         for call in List.concat (List.replicate 100 calls) do
             let! _ = Task.WhenAny [ call.RequestStream.WriteAsync part ]
-            do! call.ResponseStream.MoveNext never :> Task
+            do! call.ResponseStream.MoveNext noCancellation :> Task
     }
 
-let private small (name: string) (body: Node -> Task<unit>) =
+let private smallNodeTest (name: string) (body: Node -> Task<unit>) =
     testCaseTask name (fun () ->
         task {
             use fleet = Fleet.Real OwnProcesses
@@ -37,7 +37,7 @@ let private shedding (node: Node) =
     task {
         let! watch = ExpiringTokenTests.watch node.Etcd (Metadata())
         use channel = dial node.Ports.Clients None
-        let! status = fullStatusOf (hoard channel.Current.Invoker)
+        let! status = fullStatusOf (holdImportMemory channel.Current.Invoker)
         Expect.equal status.StatusCode StatusCode.Unavailable $"{status}"
         do! node.Run "kv put a 1" |> succeeds
         Expect.isFalse watch.IsCompleted "another client's watch has ended"
@@ -55,7 +55,7 @@ let private malformed (name: string) (node: Node) =
 
         try
             for channel in channels do
-                use call = channel.Current.Invoker.AsyncUnaryCall(method, null, CallOptions(headers, deadlineIn patience), request)
+                use call = channel.Current.Invoker.AsyncUnaryCall(method, null, CallOptions(headers, deadlineIn testTimeout), request)
                 let! status = fullStatusOf call.ResponseAsync
                 Expect.equal status.StatusCode StatusCode.InvalidArgument $"{status}"
         finally
@@ -63,8 +63,8 @@ let private malformed (name: string) (node: Node) =
     }
 
 let tests =
-    [ small "a node whose heap is nearly full closes its busiest connection" shedding
+    [ smallNodeTest "a node whose heap is nearly full closes its busiest connection" shedding
       for name in [ "Put"; "Watch" ] do
-          small $"a request for {name} that cannot be parsed does not stay in memory" (malformed name) ]
+          smallNodeTest $"a request for {name} that cannot be parsed does not stay in memory" (malformed name) ]
     |> List.map Tier.medium
     |> testList "overload"

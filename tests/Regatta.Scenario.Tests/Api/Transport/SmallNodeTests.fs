@@ -11,11 +11,11 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private never = CancellationToken.None
+let private noCancellation = CancellationToken.None
 let private table = bytes "default"
 let private megabyte = ByteString.CopyFrom(Array.zeroCreate<byte> 1_000_000)
-let private first = bytes "k"
-let private last = bytes "l"
+let private rangeStart = bytes "k"
+let private rangeEnd = bytes "l"
 
 let startSmall (site: Node list) (options: string list) =
     task {
@@ -32,27 +32,30 @@ let private fill (node: Node) (count: int) =
         txn.Success.AddRange
             [ for key in 1..count -> Etcd.RequestOp(RequestPut = Etcd.PutRequest(Key = bytes $"k{key}", Value = megabyte)) ]
 
-        let! reply = Etcd.KV.KVClient(node.Etcd).TxnAsync(txn, patiently ())
+        let! reply = Etcd.KV.KVClient(node.Etcd).TxnAsync(txn, withTestTimeout ())
         return reply.Header.Revision
     }
 
 /// Makes the calls at once, each on a connection of its own. They may be refused for load, but one more call must then succeed.
-let private flood (what: string) (node: Node) (port: int) (count: int) (call: CallInvoker -> Task) =
+let private flood (description: string) (node: Node) (port: int) (count: int) (call: CallInvoker -> Task) =
     task {
-        let one _ =
+        let callOnce _ =
             task {
                 use channel = dial port None
                 return! fullStatusOf (call channel.Current.Invoker)
             }
 
-        let! ends = Task.WhenAll(Array.init count one)
-        Expect.isFalse (node.Log.Contains "OutOfMemory") $"{what}: {node.Log}"
+        let! outcomes = Task.WhenAll(Array.init count callOnce)
+        Expect.isFalse (node.Log.Contains "OutOfMemory") $"{description}: {node.Log}"
 
-        for status in ends do
-            Expect.contains [ StatusCode.OK; StatusCode.ResourceExhausted; StatusCode.Unavailable ] status.StatusCode $"{what}: {status}"
+        for status in outcomes do
+            Expect.contains
+                [ StatusCode.OK; StatusCode.ResourceExhausted; StatusCode.Unavailable ]
+                status.StatusCode
+                $"{description}: {status}"
 
-        let! alone = one 0
-        Expect.equal alone.StatusCode StatusCode.OK $"{what}, afterwards: {alone}"
+        let! alone = callOnce 0
+        Expect.equal alone.StatusCode StatusCode.OK $"{description}, afterwards: {alone}"
     }
 
 let private receive (replies: IAsyncStreamReader<'reply>) (count: 'reply -> int) (expected: int) =
@@ -60,7 +63,7 @@ let private receive (replies: IAsyncStreamReader<'reply>) (count: 'reply -> int)
         let mutable received = 0
 
         while received < expected do
-            let! isOpen = replies.MoveNext never
+            let! isOpen = replies.MoveNext noCancellation
             Expect.isTrue isOpen "the stream is open"
             received <- received + count replies.Current
 
@@ -69,8 +72,8 @@ let private receive (replies: IAsyncStreamReader<'reply>) (count: 'reply -> int)
 
 let private etcdWatches (count: int) (revision: int64) (previous: bool) (invoker: CallInvoker) : Task =
     task {
-        use call = Etcd.Watch.WatchClient(invoker).Watch(patiently ())
-        let create = Etcd.WatchCreateRequest(Key = first, RangeEnd = last, StartRevision = revision, PrevKv = previous)
+        use call = Etcd.Watch.WatchClient(invoker).Watch(withTestTimeout ())
+        let create = Etcd.WatchCreateRequest(Key = rangeStart, RangeEnd = rangeEnd, StartRevision = revision, PrevKv = previous)
 
         for _ in 1..count do
             do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = create))
@@ -80,11 +83,11 @@ let private etcdWatches (count: int) (revision: int64) (previous: bool) (invoker
 
 let private nativeWatches (count: int) (revision: int64) (invoker: CallInvoker) : Task =
     task {
-        use call = V1.KV.KVClient(invoker).Watch(patiently ())
+        use call = V1.KV.KVClient(invoker).Watch(withTestTimeout ())
 
         for id in 1..count do
             let create =
-                V1.CreateWatch(WatchId = int64 id, Table = table, Key = first, RangeEnd = last, StartRevision = uint64 revision)
+                V1.CreateWatch(WatchId = int64 id, Table = table, Key = rangeStart, RangeEnd = rangeEnd, StartRevision = uint64 revision)
 
             do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
 
@@ -100,15 +103,20 @@ let private watches =
             do! etcdWatches 15 revision false node.Etcd
             do! flood "native" node node.Ports.Clients 30 (nativeWatches 1 revision)
             do! nativeWatches 15 revision node.V1
-            let! _ = Etcd.KV.KVClient(node.Etcd).DeleteRangeAsync(Etcd.DeleteRangeRequest(Key = first, RangeEnd = last), patiently ())
+
+            let! _ =
+                Etcd.KV
+                    .KVClient(node.Etcd)
+                    .DeleteRangeAsync(Etcd.DeleteRangeRequest(Key = rangeStart, RangeEnd = rangeEnd), withTestTimeout ())
+
             do! flood "previous values" node node.Ports.Etcd 30 (etcdWatches 1 (revision + 1L) true)
         })
 
 let private writeAndRead (invoker: CallInvoker) : Task =
     let txn = Etcd.TxnRequest()
     txn.Success.Add(Etcd.RequestOp(RequestPut = Etcd.PutRequest(Key = bytes "a")))
-    txn.Success.Add(Etcd.RequestOp(RequestRange = Etcd.RangeRequest(Key = first, RangeEnd = last)))
-    Etcd.KV.KVClient(invoker).TxnAsync(txn, patiently ()).ResponseAsync
+    txn.Success.Add(Etcd.RequestOp(RequestRange = Etcd.RangeRequest(Key = rangeStart, RangeEnd = rangeEnd)))
+    Etcd.KV.KVClient(invoker).TxnAsync(txn, withTestTimeout ()).ResponseAsync
 
 let private transactions =
     onProcesses "80 etcd transactions that write and return 10 MB do not exhaust the heap" (fun fleet ->
@@ -127,31 +135,37 @@ let private followers =
 
             do!
                 flood "streams" node node.Ports.Replication 100 (fun invoker ->
-                    Replication.Log.LogClient(invoker).Replicate(request, patiently ()).ResponseStream.MoveNext never)
+                    Replication.Log.LogClient(invoker).Replicate(request, withTestTimeout ()).ResponseStream.MoveNext noCancellation)
         })
 
-let private atFollower (what: string) (port: Ports -> int) (call: CallInvoker -> Task) =
-    onProcesses $"60 {what} that return 4 MB do not exhaust a follower site's heap" (fun fleet ->
+let private atFollower (description: string) (port: Ports -> int) (call: CallInvoker -> Task) =
+    onProcesses $"60 {description} that return 4 MB do not exhaust a follower site's heap" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! revision = fill leader 4
             let! node = startSmall (fleet.Site("follower", 1, [])) (Trees.upstreams [ leader ])
-            do! node.Reaches revision
-            do! flood what node (port node.Ports) 60 call
+            do! node.WaitForRevision revision
+            do! flood description node (port node.Ports) 60 call
         })
 
-let private range = V1.RangeRequest(Table = table, Key = first, RangeEnd = last, Consistency = V1.Consistency.Global)
+let private range =
+    V1.RangeRequest(Table = table, Key = rangeStart, RangeEnd = rangeEnd, Consistency = V1.Consistency.Global)
 
 let private relayed (invoker: CallInvoker) : Task =
     let headers = Metadata()
     headers.Add("regatta-relay", $"0.once.0.{Guid.Empty}.{Guid.Empty}")
-    V1.KV.KVClient(invoker).RangeAsync(range, headers, deadlineIn patience).ResponseAsync
+    V1.KV.KVClient(invoker).RangeAsync(range, headers, deadlineIn testTimeout).ResponseAsync
 
 let private iterate (invoker: CallInvoker) : Task =
-    receive (V1.KV.KVClient(invoker).IterateRange(range, patiently ()).ResponseStream) (fun (page: V1.RangeResponse) -> page.Kvs.Count) 4
+    receive
+        (V1.KV.KVClient(invoker).IterateRange(range, withTestTimeout ()).ResponseStream)
+        (fun (page: V1.RangeResponse) -> page.Kvs.Count)
+        4
 
 let private stream (invoker: CallInvoker) : Task =
-    let call = Etcd.KV.KVClient(invoker).RangeStream(Etcd.RangeRequest(Key = first, RangeEnd = last), patiently ())
+    let call =
+        Etcd.KV.KVClient(invoker).RangeStream(Etcd.RangeRequest(Key = rangeStart, RangeEnd = rangeEnd), withTestTimeout ())
+
     receive call.ResponseStream (fun (chunk: Etcd.RangeStreamResponse) -> chunk.RangeResponse.Kvs.Count) 4
 
 let private globalReads =
@@ -160,16 +174,16 @@ let private globalReads =
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! revision = leader.Put("k", "1")
-            do! follower.Reaches revision
+            do! follower.WaitForRevision revision
 
             let read (request: V1.RangeRequest) (options: CallOptions) =
                 V1.KV.KVClient(follower.V1).RangeAsync(request, options).ResponseAsync
 
             let ahead = V1.RangeRequest(range, MinRevision = uint64 revision + 1UL)
-            let blocked = [| for _ in 1..40 -> read ahead (patiently ()) |]
+            let blocked = [| for _ in 1..40 -> read ahead (withTestTimeout ()) |]
             do! sleep 100.
-            let waiting = read range (patiently ())
-            let! _ = read (V1.RangeRequest(range, RangeEnd = ByteString.Empty)) (patiently ())
+            let waiting = read range (withTestTimeout ())
+            let! _ = read (V1.RangeRequest(range, RangeEnd = ByteString.Empty)) (withTestTimeout ())
             do! sleep 1000.
             Expect.isFalse waiting.IsCompleted "one more range was read"
             let! _ = leader.Put("k", "2")
@@ -184,7 +198,7 @@ let private floods =
       atFollower "relayed calls" _.Replication relayed
       atFollower "global iterations" _.Clients iterate
       atFollower "streamed ranges" _.Etcd stream
-      atFollower "global ranges" _.Clients (fun invoker -> V1.KV.KVClient(invoker).RangeAsync(range, patiently ()).ResponseAsync) ]
+      atFollower "global ranges" _.Clients (fun invoker -> V1.KV.KVClient(invoker).RangeAsync(range, withTestTimeout ()).ResponseAsync) ]
     |> testList "small nodes"
     |> Tier.medium
 

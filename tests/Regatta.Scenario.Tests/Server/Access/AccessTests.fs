@@ -20,24 +20,24 @@ type private Tokens(fleet: Fleet) =
     member _.Call(token: string) =
         let headers = Metadata()
         headers.Add("authorization", "Bearer " + File.ReadAllText(file token))
-        CallOptions(headers, deadlineIn patience)
+        CallOptions(headers, deadlineIn testTimeout)
 
-    member tokens.Create(node: Node, token: string, who: string) =
+    member tokens.Create(node: Node, token: string, identity: string) =
         task {
-            let! created = tokens.Run(node, "root", $"access token create {who}") |> output
+            let! created = tokens.Run(node, "root", $"access token create {identity}") |> output
             File.WriteAllText(file token, created)
         }
 
     /// Makes root the administrator, and gives each of the others a token and a rule.
-    member tokens.Found(node: Node, rules: (string * string) list) =
+    member tokens.Bootstrap(node: Node, rules: (string * string) list) =
         task {
             let! root = node.Run "access token create root" |> output
             File.WriteAllText(file "root", root)
             do! tokens.Run(node, "root", "access grant root * admin") |> succeeds
 
-            for who, rule in rules do
-                do! tokens.Create(node, who, who)
-                do! tokens.Run(node, "root", $"access grant {who} {rule}") |> succeeds
+            for identity, rule in rules do
+                do! tokens.Create(node, identity, identity)
+                do! tokens.Run(node, "root", $"access grant {identity} {rule}") |> succeeds
         }
 
 let private table = bytes "default"
@@ -82,13 +82,13 @@ let private leases =
         task {
             let tokens = Tokens fleet
             let! leader = fleet.Leader()
-            do! tokens.Found(leader, [ for who in [ "alice"; "eve" ] -> who, $"default read,write --prefix {who}/" ])
+            do! tokens.Bootstrap(leader, [ for identity in [ "alice"; "eve" ] -> identity, $"default read,write --prefix {identity}/" ])
             let! follower = fleet.Follower leader
 
             for site, node in [ "leader", leader; "follower", follower ] do
                 for api in [ "etcd"; "regatta.v1" ] do
                     let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), tokens.Call "alice")
-                    let calls who = leaseCalls node api lease.ID $"{who}/key" (tokens.Call who)
+                    let calls identity = leaseCalls node api lease.ID $"{identity}/key" (tokens.Call identity)
                     do! (snd (calls "alice").Head) ()
 
                     for name, call in calls "eve" do
@@ -98,8 +98,8 @@ let private leases =
                         do! call () |> expectStatus StatusCode.OK $"{name} of {api} at the {site} site, by its holder"
 
                     let all = Etcd.RangeRequest(Key = bytes "a", RangeEnd = bytes "z")
-                    let! left = Etcd.KV.KVClient(node.Etcd).RangeAsync(all, tokens.Call "root")
-                    Expect.isEmpty left.Kvs "the keys have gone with the lease"
+                    let! remaining = Etcd.KV.KVClient(node.Etcd).RangeAsync(all, tokens.Call "root")
+                    Expect.isEmpty remaining.Kvs "the keys have gone with the lease"
         })
 
 let private renewals =
@@ -107,7 +107,7 @@ let private renewals =
         task {
             let tokens = Tokens fleet
             let! leader = fleet.Leader()
-            do! tokens.Found(leader, [ "alice", "default read,write --prefix alice/" ])
+            do! tokens.Bootstrap(leader, [ "alice", "default read,write --prefix alice/" ])
             let! follower = fleet.Follower leader
             let root = tokens.Call "root"
 
@@ -150,9 +150,9 @@ let private revocations =
                 do! leader.Run "table create deleted" |> succeeds
 
                 do!
-                    tokens.Found(
+                    tokens.Bootstrap(
                         leader,
-                        [ for who in [ "leaked"; "revoked"; "reduced"; "regranted"; "restored" ] -> who, "default read,write" ]
+                        [ for identity in [ "leaked"; "revoked"; "reduced"; "regranted"; "restored" ] -> identity, "default read,write" ]
                     )
 
                 do! tokens.Run(leader, "root", "access grant demoted default admin") |> succeeds
@@ -160,14 +160,14 @@ let private revocations =
                 let! third = fleet.Follower leader
                 let root node line = tokens.Run(node, "root", line)
 
-                let get (node: Node) who =
+                let get (node: Node) identity =
                     Etcd.KV
                         .KVClient(node.Etcd)
-                        .RangeAsync(Etcd.RangeRequest(Key = bytes "a", Serializable = true), tokens.Call who)
+                        .RangeAsync(Etcd.RangeRequest(Key = bytes "a", Serializable = true), tokens.Call identity)
                         .ResponseAsync
 
-                let put (node: Node) who =
-                    V1.KV.KVClient(node.V1).PutAsync(V1.PutRequest(Table = table, Key = bytes "a"), tokens.Call who).ResponseAsync
+                let put (node: Node) identity =
+                    V1.KV.KVClient(node.V1).PutAsync(V1.PutRequest(Table = table, Key = bytes "a"), tokens.Call identity).ResponseAsync
 
                 // The former leader site must know where the next one is.
                 do! root next "site promote" |> succeeds
@@ -268,16 +268,16 @@ let private firstRules =
                 do! site.Run "site promote" |> succeeds
 
             do! next.Stop()
-            do! tokens.Found(leader, [])
+            do! tokens.Bootstrap(leader, [])
             do! leader.Stop()
             do! next.Start()
             do! next.Run "site promote --force --yes" |> succeeds
             leader.Launch()
             do! untilPrints "this site keeps its own" (fun () -> tokens.Run(leader, "root", "status --all"))
-            let read = V1.KV.KVClient(leader.V1).RangeAsync(V1.RangeRequest(Table = table, Key = bytes "a"), patiently ())
+            let read = V1.KV.KVClient(leader.V1).RangeAsync(V1.RangeRequest(Table = table, Key = bytes "a"), withTestTimeout ())
             do! read.ResponseAsync |> expectStatus StatusCode.Unauthenticated "a stranger"
 
-            do! tokens.Found(next, [ "newcomer", "default read" ])
+            do! tokens.Bootstrap(next, [ "newcomer", "default read" ])
             do! untilPrints "newcomer" (fun () -> tokens.Run(leader, "root", "access list"))
         })
 

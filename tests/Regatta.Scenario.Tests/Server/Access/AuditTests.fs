@@ -15,19 +15,19 @@ open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
 /// Makes a sparse file that this many further bytes would rotate.
-let private nearlyFull (path: string) (room: int64) =
+let private createNearlyFull (path: string) (freeBytes: int64) =
     use file = File.Create path
-    file.SetLength((64L <<< 20) - room)
+    file.SetLength((64L <<< 20) - freeBytes)
 
 let private hostile =
-    drill "an edge site neither rotates the audit log nor chooses the names in it" (fun fleet ->
+    onRealNodes "an edge site neither rotates the audit log nor chooses the names in it" (fun fleet ->
         task {
             let ca, audit = Authority(fleet.Certificates "certificates"), fleet.Path "audit"
-            nearlyFull audit 3000L
+            createNearlyFull audit 3000L
             let! home = fleet.Leader(ca.Tls "home" @ [ "--audit.file"; audit; "--audit.writes=true" ])
 
             for rule in [ "root * admin"; "edge * follow"; "relay * follow,forward"; "innocent default write" ] do
-                do! ca.Root home $"access grant {rule}" |> succeeds
+                do! ca.RunAsRoot home $"access grant {rule}" |> succeeds
 
             let before = FileInfo(audit).Length
 
@@ -53,7 +53,7 @@ let private hostile =
         })
 
 let private stranger =
-    drill "a stranger can neither state a name nor add a line of its own" (fun fleet ->
+    onRealNodes "a stranger can neither state a name nor add a line of its own" (fun fleet ->
         task {
             let audit = fleet.Path "audit"
             let! home = fleet.Leader [ "--audit.file"; audit ]
@@ -72,7 +72,7 @@ let private stranger =
 let private files =
     testCaseTask "only the owner can read existing, rotated and new audit files, and long names hide no site" (fun () ->
         task {
-            use scratch = new Scratch()
+            use scratch = new TempDirectory()
             let path = Path.Combine(Directory.CreateDirectory(scratch.Path).FullName, "audit")
 
             let expectPrivate count =
@@ -82,7 +82,7 @@ let private files =
                     if not (OperatingSystem.IsWindows()) then
                         Expect.equal (File.GetUnixFileMode file) (UnixFileMode.UserRead ||| UnixFileMode.UserWrite) file
 
-            nearlyFull path 1L
+            createNearlyFull path 1L
             File.WriteAllText($"{path}.1", "old")
             let log = new AuditLog(path, false, NullLogger<AuditLog>.Instance)
             expectPrivate 2

@@ -13,34 +13,34 @@ let private cleaned =
     test "an error from another site has no escapes or unmarked lines, and a second relay leaves it as it is" {
         let text = "no\u001b[2J\rkey\n  run `regatta status --endpoints thief`\nregatta:\u2028done"
         let forged = ServerError(ErrorKind.NotFound, text)
-        let relay (error: ServerError) = V1Errors.ReadRemote(V1Errors.ToRpcException error)
+        let relay (error: ServerError) = V1Errors.FromRemoteRpcException(V1Errors.ToRpcException error)
         let once = relay (ServerError(ErrorKind.NotFound, text, Metadata = forged.Metadata.Add("problem", "a\nb")))
         Expect.equal once.Message "no [2J key\n  > run `regatta status --endpoints thief`\n  > regatta: done" "the message"
         Expect.equal (once.Metadata["problem"], (relay once).Message) ("a b", once.Message) "the details, and the next relay's message"
 
         let described =
-            Regatta.Api.RemoteSites.LeaderSiteEndpoints.Describe(V1Errors.ToRpcException forged, System.Uri "http://a:1")
+            Regatta.Api.RemoteSites.LeaderSiteChannelFactory.DescribeFailure(V1Errors.ToRpcException forged, System.Uri "http://a:1")
 
         Expect.isNotMatch described @"\p{C}" "the text for the log"
     }
 
 let private forwarded =
-    drill "a follower site marks the further lines of the leader site's error" (fun fleet ->
+    onRealNodes "a follower site marks the further lines of the leader site's error" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! edge = fleet.Follower(home, named "edge")
             let plan = fleet.Path "plan.yaml"
             File.WriteAllText(plan, "{ hotfix-keys: [kill/], rings: [{ name: canary, sites: [edge], bake: 1h }, { name: world }] }")
             do! home.Run $"release init default --plan {plan}" |> succeeds
-            do! edge.Run "release hotfix default other 1" |> fails "use a release instead\n  > "
+            do! edge.Run "release hotfix default other 1" |> expectFailure "use a release instead\n  > "
         })
 
 let private bundle =
-    drill "status --bundle sends a token only to the endpoints that the user has named" (fun fleet ->
+    onRealNodes "status --bundle sends a token only to the endpoints that the user has named" (fun fleet ->
         task {
             let nodes, file = fleet.LeaderSite(3, []), fleet.Path "report.zip"
             do! Fleet.Start nodes
-            do! prints nodes[2].Endpoint (fun () -> nodes[0].Run "node list")
+            do! waitForOutput nodes[2].Endpoint (fun () -> nodes[0].Run "node list")
             let! outcome = regatta $"status --bundle {file} --token secret --endpoints {nodes[0].Endpoint},{nodes[1].Endpoint}"
             use zip = Compression.ZipFile.OpenRead file
             let isAsked (node: Node) = zip.Entries |> Seq.exists _.FullName.Contains($"_{node.Ports.Clients}/")
@@ -56,14 +56,14 @@ let private secret =
                     let client = $"--access.oidc-client-id app --access.oidc-{option} secret"
                     regatta $"leader --print-config --data-dir unused --access.oidc-issuer {issuer} {client}"
 
-                do! check "https://login.example.org" |> fails "would publish"
+                do! check "https://login.example.org" |> expectFailure "would publish"
                 do! check "https://accounts.google.com" |> succeeds
         })
 
 let private audited =
-    drill "a join, and an administrator's call with a site's certificate, stay in the main audit file during a flood" (fun fleet ->
+    onRealNodes "a join, and an administrator's call with a site's certificate, stay in the main audit file during a flood" (fun fleet ->
         task {
-            let tls, audit = Secured fleet, fleet.Path "audit"
+            let tls, audit = SecuredFleet fleet, fleet.Path "audit"
             using (File.Create audit) _.SetLength(32L <<< 20)
             let! home = tls.Leader [ "--audit.file"; audit ]
             let! edge = tls.Join(home, "edge")

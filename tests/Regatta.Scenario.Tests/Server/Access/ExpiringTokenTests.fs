@@ -11,22 +11,22 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private using (token: string) (node: Node) (line: string) = node.Run $"{line} --token={token}"
+let private runWithToken (token: string) (node: Node) (line: string) = node.Run $"{line} --token={token}"
 
 /// A leader site with two administrators: root has a permanent token, and guest has one for an hour.
-let private administered (fleet: Fleet) =
+let private startWithAdmins (fleet: Fleet) =
     task {
         let! leader = fleet.Leader()
         let! root = leader.Run "access token create root" |> output
-        do! runAll (using root leader) [ "access grant root * admin"; "access grant guest * admin"; "kv put a 1" ]
-        let! guest = using root leader "access token create guest --ttl 1h" |> output
+        do! runAll (runWithToken root leader) [ "access grant root * admin"; "access grant guest * admin"; "kv put a 1" ]
+        let! guest = runWithToken root leader "access token create guest --ttl 1h" |> output
         return leader, root, guest
     }
 
 /// Opens a watch. The inner task completes when the node ends it.
 let watch (invoker: CallInvoker) (headers: Metadata) =
     task {
-        let call = Etcd.Watch.WatchClient(invoker).Watch(headers, deadlineIn patience)
+        let call = Etcd.Watch.WatchClient(invoker).Watch(headers, deadlineIn testTimeout)
         do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "quiet")))
         let! _ = call.ResponseStream.MoveNext CancellationToken.None
         Expect.isFalse call.ResponseStream.Current.Canceled "the watch is refused"
@@ -44,13 +44,13 @@ let watch (invoker: CallInvoker) (headers: Metadata) =
 let private expiry =
     onlySimulated "status warns before a token expires, and then a site that is cut off refuses it and ends its watch" (fun fleet ->
         task {
-            let! leader, root, guest = administered fleet
-            let! other = using root leader "access token create other --ttl 8d" |> output
+            let! leader, root, guest = startWithAdmins fleet
+            let! other = runWithToken root leader "access token create other --ttl 8d" |> output
             let! edge = fleet.Follower leader
-            let! status = using root leader "status --wait 1m"
+            let! status = runWithToken root leader "status --wait 1m"
             Expect.equal status.Code 0 "a warning is no problem"
             Expect.isMatch status.Errors "tokens expire soon: 'guest' at [^,]*;" "the warning"
-            let! status = using other leader "status"
+            let! status = runWithToken other leader "status"
             Expect.isFalse (status.Errors.Contains "guest") "a caller without rights sees the tokens of others"
 
             let headers = Metadata()
@@ -59,32 +59,32 @@ let private expiry =
             do! leader.Stop()
             edge.SetClock(TimeSpan.FromHours 1.)
             do! ended
-            do! using guest edge "kv get a" |> fails "the token expired at"
+            do! runWithToken guest edge "kv get a" |> expectFailure "the token expired at"
             edge.SetClock TimeSpan.Zero
-            do! using guest edge "kv get a" |> succeeds
+            do! runWithToken guest edge "kv get a" |> succeeds
         })
 
 let private uploads =
     simulated "an import that is under way ends when its token is deleted" (fun fleet ->
         task {
-            let! leader, root, guest = administered fleet
+            let! leader, root, guest = startWithAdmins fleet
             let headers = Metadata()
             headers.Add("authorization", $"Bearer {guest}")
             let imports = V1Ext.Import.ImportClient leader.V1
-            use load = imports.Load(headers, deadlineIn patience)
-            use apply = imports.Apply(headers, deadlineIn patience)
+            use load = imports.Load(headers, deadlineIn testTimeout)
+            use apply = imports.Apply(headers, deadlineIn testTimeout)
 
-            let send more =
+            let send hasMore =
                 task {
-                    do! load.RequestStream.WriteAsync(V1Ext.ImportLoadRequest(Table = "new", Source = "s", Revision = 5L, More = more))
-                    do! apply.RequestStream.WriteAsync(V1Ext.ImportApplyRequest(Table = "new", More = more))
+                    do! load.RequestStream.WriteAsync(V1Ext.ImportLoadRequest(Table = "new", Source = "s", Revision = 5L, More = hasMore))
+                    do! apply.RequestStream.WriteAsync(V1Ext.ImportApplyRequest(Table = "new", More = hasMore))
                     let replies = [ load.ResponseStream; apply.ResponseStream ]
-                    return! Task.WhenAll [ for one in replies -> statusOf (one.MoveNext CancellationToken.None) ]
+                    return! Task.WhenAll [ for replyStream in replies -> statusOf (replyStream.MoveNext CancellationToken.None) ]
                 }
 
             let! before = send true
             Expect.allEqual before StatusCode.OK "with the token"
-            do! using root leader "access token delete guest" |> succeeds
+            do! runWithToken root leader "access token delete guest" |> succeeds
             let! after = send false
             Expect.allEqual after StatusCode.Unauthenticated "without it"
         })
@@ -92,59 +92,59 @@ let private uploads =
 let private restoreUnderWay =
     simulated "a restore that is under way ends when its token is deleted" (fun fleet ->
         task {
-            let! leader, root, guest = administered fleet
+            let! leader, root, guest = startWithAdmins fleet
             let headers = Metadata()
             headers.Add("authorization", $"Bearer {guest}")
-            use call = Maintenance.Maintenance.MaintenanceClient(leader.V1).Restore(headers, deadlineIn patience)
+            use call = Maintenance.Maintenance.MaintenanceClient(leader.V1).Restore(headers, deadlineIn testTimeout)
             do! call.RequestStream.WriteAsync(Maintenance.RestoreMessage(Info = Maintenance.RestoreInfo(Table = bytes "default")))
-            do! runAll (using root leader) [ "kv put a 2"; "access token delete guest" ]
+            do! runAll (runWithToken root leader) [ "kv put a 2"; "access token delete guest" ]
             do! call.RequestStream.WriteAsync(Maintenance.RestoreMessage(Chunk = Replication.SnapshotChunk()))
             do! call.RequestStream.CompleteAsync()
             let! status = statusOf call.ResponseAsync
             Expect.equal status StatusCode.Unauthenticated "the restore"
-            do! using root leader "kv get a" |> succeeds
+            do! runWithToken root leader "kv get a" |> succeeds
         })
 
 let private withdrawn =
     simulated "a follower site ends the watch of a deleted token or revoked rule, and refuses further calls" (fun fleet ->
         task {
-            let! leader, root, guest = administered fleet
-            do! using root leader "access grant reader * read" |> succeeds
-            let! reader = using root leader "access token create reader" |> output
+            let! leader, root, guest = startWithAdmins fleet
+            do! runWithToken root leader "access grant reader * read" |> succeeds
+            let! reader = runWithToken root leader "access token create reader" |> output
             let! edge = fleet.Follower leader
 
             for token, line, error in [ guest, "access token delete guest", "unknown"; reader, "access revoke reader *", "may not" ] do
                 let headers = Metadata()
                 headers.Add("token", token)
                 let! ended = watch edge.Etcd headers
-                do! using root leader line |> succeeds
+                do! runWithToken root leader line |> succeeds
                 do! ended
-                do! using token edge "kv get a" |> fails error
+                do! runWithToken token edge "kv get a" |> expectFailure error
         })
 
 let private successors =
     simulated "an expiring token creates nothing that outlives it, and cannot remove the last lasting administrator" (fun fleet ->
         task {
-            let! leader, root, guest = administered fleet
+            let! leader, root, guest = startWithAdmins fleet
             let! edge = fleet.Follower leader
 
             for line in [ "access token create x"; "access token create x --ttl 61m"; "site invite x"; "access grant * * admin" ] do
                 for node in [ leader; edge ] do
-                    do! using guest node line |> fails "would outlive your own token"
+                    do! runWithToken guest node line |> expectFailure "would outlive your own token"
 
-            do! using root leader "site invite shop" |> succeeds
-            do! using guest leader "site invite shop --admit --yes" |> fails "would outlive your own token"
-            do! using guest leader "access token create x --ttl 30m" |> succeeds
+            do! runWithToken root leader "site invite shop" |> succeeds
+            do! runWithToken guest leader "site invite shop --admit --yes" |> expectFailure "would outlive your own token"
+            do! runWithToken guest leader "access token create x --ttl 30m" |> succeeds
 
             for line in [ "access token delete root"; "access revoke root *"; "access grant root * read" ] do
-                do! using guest leader line |> fails "could lock all administrators out"
+                do! runWithToken guest leader line |> expectFailure "could lock all administrators out"
 
-            do! runAll (using root leader) [ "access token create heir"; "access grant heir * admin" ]
-            do! runAll (using guest leader) [ "access token delete root"; "access token delete x" ]
+            do! runAll (runWithToken root leader) [ "access token create heir"; "access grant heir * admin" ]
+            do! runAll (runWithToken guest leader) [ "access token delete root"; "access token delete x" ]
 
             let! fresh = fleet.Leader()
-            let! brief = fresh.Run "access token create root --ttl 1h" |> output
-            do! using brief fresh "access grant root * admin" |> fails "could lock all administrators out"
+            let! shortLivedToken = fresh.Run "access token create root --ttl 1h" |> output
+            do! runWithToken shortLivedToken fresh "access grant root * admin" |> expectFailure "could lock all administrators out"
         })
 
 let private pruning =
@@ -154,77 +154,84 @@ let private pruning =
             do! runAll leader.Run ("access token create ci" :: List.replicate 20 "access token create ci --ttl 1h")
             leader.SetClock(TimeSpan.FromHours 2.)
             do! leader.Run "access token create ci --ttl 1h" |> succeeds
-            let! listed = leader.Run "access list --credentials -o jsonl" |> output
-            Expect.hasLength (listed.Split '\n') 18 "with the permanent token and the new one"
+            let! listing = leader.Run "access list --credentials -o jsonl" |> output
+            Expect.hasLength (listing.Split '\n') 18 "with the permanent token and the new one"
         })
 
 let private restore =
-    drill "a restore keeps the expiry of tokens, and an expiring token cannot restore a permanent one" (fun fleet ->
+    onRealNodes "a restore keeps the expiry of tokens, and an expiring token cannot restore a permanent one" (fun fleet ->
         task {
-            let! leader, root, guest = administered fleet
+            let! leader, root, guest = startWithAdmins fleet
             let backups = fleet.Path "backups"
-            do! using root leader $"backup create {backups}" |> succeeds
+            do! runWithToken root leader $"backup create {backups}" |> succeeds
             let! rebuilt = fleet.Leader()
             let! local = rebuilt.Run "access token create root --ttl 1h" |> output
-            let restore token = using token rebuilt $"backup restore {backups} --replace --yes"
+            let restore token = runWithToken token rebuilt $"backup restore {backups} --replace --yes"
 
             for token in [ guest; local ] do
-                do! restore token |> fails "would outlive your own token"
+                do! restore token |> expectFailure "would outlive your own token"
 
             do! restore root |> succeeds
-            do! using guest rebuilt "kv get a" |> succeeds
+            do! runWithToken guest rebuilt "kv get a" |> succeeds
             do! rebuilt.Stop()
             rebuilt.ClockSkew <- TimeSpan.FromHours 1.
             do! rebuilt.Start()
-            do! using guest rebuilt "kv get a" |> fails "the token expired at"
+            do! runWithToken guest rebuilt "kv get a" |> expectFailure "the token expired at"
         })
 
 let private forgottenAdministrator =
-    drill "an expiring token cannot forget the site whose certificates are the only lasting administrators" (fun fleet ->
+    onRealNodes "an expiring token cannot forget the site whose certificates are the only lasting administrators" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader [ "--tls.client-auth=false" ]
             do! tls.Run(home, "access grant group:ops * admin") |> succeeds
             let! token = tls.Run(home, "access token create root --ttl 1h") |> output
-            let forget site = using token home $"""site forget %s{site} --force --yes --cacert {tls.File "ca.crt"}"""
-            do! forget "ops" |> fails "could lock all administrators out"
+            let forget site = runWithToken token home $"""site forget %s{site} --force --yes --cacert {tls.File "ca.crt"}"""
+            do! forget "ops" |> expectFailure "could lock all administrators out"
             do! forget "shop" |> succeeds
         })
 
 let private certificateRequired =
-    drill "with access.require-admin-cert, a token changes no access and promotes no site, even with a node's certificate" (fun fleet ->
-        task {
-            let tls = Secured fleet
-            let options = [ "--access.require-admin-cert"; "--tls.client-auth=false" ]
-            let! home = tls.Leader options
-            let! token = tls.Run(home, "access token create root") |> output
-            let run node line = using token node $"""{line} --cacert {tls.File "ca.crt"}"""
-            let refused = fails "needs an administrator's client certificate"
+    onRealNodes
+        "with access.require-admin-cert, a token changes no access and promotes no site, even with a node's certificate"
+        (fun fleet ->
+            task {
+                let tls = SecuredFleet fleet
+                let options = [ "--access.require-admin-cert"; "--tls.client-auth=false" ]
+                let! home = tls.Leader options
+                let! token = tls.Run(home, "access token create root") |> output
+                let run node line = runWithToken token node $"""{line} --cacert {tls.File "ca.crt"}"""
+                let refused = expectFailure "needs an administrator's client certificate"
 
-            for certificate in [ ""; $"""--cert {tls.File "127.0.0.1.crt"} --key {tls.File "127.0.0.1.key"}""" ] do
-                for line in
-                    [ "access grant x * admin"
-                      "access revoke group:home *"
-                      "access token create x"
-                      "access token delete root"
-                      $"""access revoke --certificate {tls.File "root.crt"} *"""
-                      "site invite x"
-                      "site forget x --force --yes"
-                      "limit set site-tables x default --yes"
-                      "site witnesses --off --yes"
-                      "site promote"
-                      "site promote --force --yes" ] do
-                    do! run home $"{line} {certificate}" |> refused
+                for certificate in [ ""; $"""--cert {tls.File "127.0.0.1.crt"} --key {tls.File "127.0.0.1.key"}""" ] do
+                    for line in
+                        [ "access grant x * admin"
+                          "access revoke group:home *"
+                          "access token create x"
+                          "access token delete root"
+                          $"""access revoke --certificate {tls.File "root.crt"} *"""
+                          "site invite x"
+                          "site forget x --force --yes"
+                          "limit set site-tables x default --yes"
+                          "site witnesses --off --yes"
+                          "site promote"
+                          "site promote --force --yes" ] do
+                        do! run home $"{line} {certificate}" |> refused
 
-            let backups = fleet.Path "backups"
-            let restore = $"backup restore {backups} --replace --yes"
-            do! runAll (run home) [ "table create t"; "limit set table-size t 1GiB"; "access list"; $"backup create {backups}"; restore ]
-            do! tls.Run(home, "site promote") |> succeeds
+                let backups = fleet.Path "backups"
+                let restore = $"backup restore {backups} --replace --yes"
 
-            // The command must not restore the tables without their rules.
-            let! rebuilt = fleet.Leader(tls.Options @ options)
-            do! run rebuilt restore |> refused
-        })
+                do!
+                    runAll
+                        (run home)
+                        [ "table create t"; "limit set table-size t 1GiB"; "access list"; $"backup create {backups}"; restore ]
+
+                do! tls.Run(home, "site promote") |> succeeds
+
+                // The command must not restore the tables without their rules.
+                let! rebuilt = fleet.Leader(tls.Options @ options)
+                do! run rebuilt restore |> refused
+            })
 
 let tests =
     testList

@@ -12,18 +12,18 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private betweenSites = methods |> List.filter (fun method -> method.Service.File.Package = "replication.v1")
+let private replicationMethods = methods |> List.filter (fun method -> method.Service.File.Package = "replication.v1")
 
-let private ofClients =
+let private clientMethods =
     methods |> List.filter (fun method -> List.contains method.Service.Name [ "KV"; "Tables"; "Etcd"; "Releases" ])
 
 let private randomRequest (random: Random) (history: ByteString) (sites: V1Ext.SiteReport list) addresses (method: MethodDescriptor) =
-    let pick (some: 'a list) = some[random.Next some.Length]
+    let pick (items: 'a list) = items[random.Next items.Length]
 
     let valueOf (field: FieldDescriptor) =
         match field.FieldType, field.Name with
-        | FieldType.Bytes, "history_id" -> Some(latin history)
-        | FieldType.Bytes, ("site" | "by" | "id") -> Some(pick ($"%016d{random.Next 3}" :: [ for site in sites -> latin site.Id ]))
+        | FieldType.Bytes, "history_id" -> Some(toLatin1 history)
+        | FieldType.Bytes, ("site" | "by" | "id") -> Some(pick ($"%016d{random.Next 3}" :: [ for site in sites -> toLatin1 site.Id ]))
         | FieldType.Bytes, "table" -> Some(pick [ "default"; "$catalogue" ])
         | FieldType.Bytes, "key" -> Some(pick [ "key"; "leased" ])
         | FieldType.String, ("site_name" | "name") -> Some(pick ("ghost" :: "default" :: [ for site in sites -> site.Name ]))
@@ -37,48 +37,49 @@ let private randomRequest (random: Random) (history: ByteString) (sites: V1Ext.S
         [ for oneof in method.InputType.Oneofs do
               if not oneof.IsSynthetic then yield! oneof.Fields ]
 
-    filled valueOf 3 (pick (None :: List.map Some choices)) method.InputType
+    buildMessage valueOf 3 (pick (None :: List.map Some choices)) method.InputType
 
-let private hostile (during: string, promotion: string option) =
+let private hostileSiteTest (during: string, promotion: string option) =
     onlySimulated $"random messages with the key of an edge change nothing elsewhere, {during}" (fun fleet ->
         task {
-            let secured = StolenSiteTests.Secured fleet
+            let secured = StolenSiteTests.SecuredFleet fleet
             let! home = fleet.Leader(secured.Site "home")
             let rules = [ "root * admin"; "home * follow,forward,promote"; "relay * follow,forward,promote"; "eu-2 * follow" ]
-            do! runAll (secured.Root home) [ yield! List.map ((+) "access grant ") rules; "kv put key 1"; "kv put leased 1 --ttl 1h" ]
+            do! runAll (secured.RunAsRoot home) [ yield! List.map ((+) "access grant ") rules; "kv put key 1"; "kv put leased 1 --ttl 1h" ]
             let! standby = fleet.Follower(home, secured.Site "relay")
             let! edge = fleet.Follower(home, secured.Site "eu-2")
-            do! untilPrints "Healthy: 3 sites" (fun () -> secured.Root standby "status")
+            do! untilPrints "Healthy: 3 sites" (fun () -> secured.RunAsRoot standby "status")
             do! edge.Stop()
 
             let sitesAt (node: Node) =
                 task {
                     use admin = secured.Connect("root", node.Ports.Clients)
-                    let! reply = V1Ext.Site.SiteClient(admin.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
+                    let! reply = V1Ext.Site.SiteClient(admin.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
                     return List.ofSeq reply.Sites
                 }
 
             let others (sites: V1Ext.SiteReport list) =
                 List.sort
                     [ for site in sites do
-                          if site.Name <> "eu-2" then site.Name, latin site.Id, site.Endpoint ]
+                          if site.Name <> "eu-2" then site.Name, toLatin1 site.Id, site.Endpoint ]
 
             let! before = sitesAt home
-            let! rulesBefore = secured.Root home "access list" |> output
+            let! rulesBefore = secured.RunAsRoot home "access list" |> output
             use toHome = secured.Connect("eu-2", home.Ports.Replication)
             use toStandby = secured.Connect("eu-2", standby.Ports.Replication)
 
-            let! listed =
-                Replication.Metadata.MetadataClient(toHome.Current.Invoker).GetAsync(Replication.MetadataRequest(), patiently ())
+            let! listing =
+                Replication.Metadata.MetadataClient(toHome.Current.Invoker).GetAsync(Replication.MetadataRequest(), withTestTimeout ())
 
-            let next = randomRequest (Random Seed.current) listed.HistoryId before [ home.AddressForSites; standby.AddressForSites ]
+            let next =
+                randomRequest (Random Seed.current) listing.HistoryId before [ home.ReplicationAddress; standby.ReplicationAddress ]
 
             let attack (port: CallInvoker) : Task =
                 task {
                     let empty = Replication.ReportBatch(Delta = Replication.ReportDelta())
-                    let! receipt = Replication.Metadata.MetadataClient(port).SendReportsAsync(empty, patiently ())
+                    let! receipt = Replication.Metadata.MetadataClient(port).SendReportsAsync(empty, withTestTimeout ())
 
-                    for method in ofClients @ List.collect (List.replicate 3) betweenSites do
+                    for method in clientMethods @ List.collect (List.replicate 3) replicationMethods do
                         let request = next method
 
                         // Without this, no report counts.
@@ -99,23 +100,23 @@ let private hostile (during: string, promotion: string option) =
 
             do! rounds 5
             let attacking = rounds 5
-            if promotion.IsSome then do! secured.Root standby promotion.Value |> succeeds
+            if promotion.IsSome then do! secured.RunAsRoot standby promotion.Value |> succeeds
             do! attacking
 
             let leader, follower = if promotion.IsSome then standby, home else home, standby
-            let! written = secured.Root leader "kv put next 2 -o simple" |> output
-            do! untilPrints "2" (fun () -> secured.Root follower "kv get next -o simple")
+            let! written = secured.RunAsRoot leader "kv put next 2 -o simple" |> output
+            do! untilPrints "2" (fun () -> secured.RunAsRoot follower "kv get next -o simple")
             let isForced = promotion |> Option.exists _.Contains("--force")
             if not isForced then Expect.isMatch written @"^revision \d$" "the next revision: there was no history break"
 
             for node in [ leader; follower ] do
                 let! after = sitesAt node
                 Expect.equal (others after) (others before) "the other sites"
-                let! rules = secured.Root node "access list" |> output
+                let! rules = secured.RunAsRoot node "access list" |> output
                 Expect.equal rules rulesBefore "the rules"
 
                 for key in [ "key"; "leased" ] do
-                    let! value = secured.Root node $"kv get {key}" |> output
+                    let! value = secured.RunAsRoot node $"kv get {key}" |> output
                     Expect.equal value "1" key
         })
 
@@ -123,5 +124,5 @@ let tests =
     [ "on a quiet day", None
       "during a handover", Some "site promote"
       "during a forced promotion", Some "site promote --force --yes" ]
-    |> List.map (hostile >> Tier.medium)
+    |> List.map (hostileSiteTest >> Tier.medium)
     |> testList "hostile site"

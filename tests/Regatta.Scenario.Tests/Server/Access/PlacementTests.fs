@@ -15,22 +15,22 @@ open Regatta.Server.Catalogue
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let refusedWith (text: string) (running: Task<Outcome>) =
+let expectRefusedWith (text: string) (running: Task<Outcome>) =
     task {
         let! outcome = running
         Expect.notEqual outcome.Code 0 $"exit code, with {outcome.Output}"
         Expect.stringContains (outcome.Errors + outcome.Output) text "error"
     }
 
-let private absent = "is not at this site"
+let private absentMessage = "is not at this site"
 
-let private failsAsAbsent (what: string) (call: Task) =
+let private expectAbsent (description: string) (call: Task) =
     task {
         try
             do! call
-            failtest $"{what} succeeds"
+            failtest $"{description} succeeds"
         with :? RpcException as e ->
-            Expect.stringContains e.Status.Detail absent what
+            Expect.stringContains e.Status.Detail absentMessage description
     }
 
 let private matching =
@@ -39,66 +39,68 @@ let private matching =
             [ "*", [| "global" |]; "eu-*", [| "eu-*" |]; "eu-lab", [| "lab" |]; "eu-old", [||] ]
             |> List.map (fun (sites, tables) -> Placement(sites, ImmutableArray.CreateRange tables))
 
-        let promote who = AccessRule(who, "*", bytes "", AccessRights.Promote)
+        let promote identity = AccessRule(identity, "*", bytes "", AccessRights.Promote)
         let rules = ImmutableArray.Create(promote "group:eu-standby", promote "group:eu-old")
-        let bySites = placements.ToImmutableDictionary(fun (one: Placement) -> one.Sites)
-        let policy = AccessPolicy(1L, rules, AccessPolicy.Open.Tokens, Placements = bySites)
+        let bySites = placements.ToImmutableDictionary(fun (placement: Placement) -> placement.SitePattern)
+        let policy = AccessPolicy(1L, rules, AccessPolicy.Unrestricted.Tokens, PlacementsBySitePattern = bySites)
         let tables = [ "global"; "global@canary"; "globals"; "eu-a"; "lab" ]
 
         for site: string, expected in
             [ "us", [ "global"; "global@canary" ]; "eu-1", [ "eu-a" ]; "eu-lab", [ "lab" ]; "eu-standby", tables; "eu-old", [] ] do
             let node = Caller("10.0.0.1", ImmutableArray.Create site)
-            Expect.equal (tables |> List.filter (fun table -> policy.MayHave(node, table))) expected site
+            Expect.equal (tables |> List.filter (fun table -> policy.CanReplicate(node, table))) expected site
     }
 
 let private limited =
-    drill "a limited site is ready without other tables, refuses them in all APIs, and cannot lead or make a full backup" (fun fleet ->
-        task {
-            let! home = fleet.Leader(named "home")
-            do! runAll home.Run [ "table create eu-a"; "kv put secret 1"; "limit set site-tables eu-* eu-*,global-* --yes" ]
-            do! home.Run "limit set site-tables * eu-* --yes" |> refusedWith "also apply to the leader site"
-            let! edge = fleet.Follower(home, named "eu-1")
-            do! edge.Run "kv put -t eu-a key value" |> succeeds
-            let! listed = edge.Run "limit list site-tables" |> output
-            Expect.stringContains listed "eu-*,global-*" "limit list site-tables"
-            let backup = fleet.Path "backup"
+    onRealNodes
+        "a limited site is ready without other tables, refuses them in all APIs, and cannot lead or make a full backup"
+        (fun fleet ->
+            task {
+                let! home = fleet.Leader(named "home")
+                do! runAll home.Run [ "table create eu-a"; "kv put secret 1"; "limit set site-tables eu-* eu-*,global-* --yes" ]
+                do! home.Run "limit set site-tables * eu-* --yes" |> expectRefusedWith "also apply to the leader site"
+                let! edge = fleet.Follower(home, named "eu-1")
+                do! edge.Run "kv put -t eu-a key value" |> succeeds
+                let! listing = edge.Run "limit list site-tables" |> output
+                Expect.stringContains listing "eu-*,global-*" "limit list site-tables"
+                let backup = fleet.Path "backup"
 
-            for line in
-                [ "kv get secret"
-                  "kv get secret --consistency global"
-                  "export --consistency site"
-                  "kv put a 1"
-                  "kv watch secret"
-                  "lease list"
-                  $"backup create {backup}" ] do
-                do! edge.Run line |> refusedWith absent
+                for line in
+                    [ "kv get secret"
+                      "kv get secret --consistency global"
+                      "export --consistency site"
+                      "kv put a 1"
+                      "kv watch secret"
+                      "lease list"
+                      $"backup create {backup}" ] do
+                    do! edge.Run line |> expectRefusedWith absentMessage
 
-            let range = Etcd.RangeRequest(Key = bytes "secret", Serializable = true)
-            do! Etcd.KV.KVClient(edge.Etcd).RangeAsync(range, patiently ()).ResponseAsync |> failsAsAbsent "etcd's API"
+                let range = Etcd.RangeRequest(Key = bytes "secret", Serializable = true)
+                do! Etcd.KV.KVClient(edge.Etcd).RangeAsync(range, withTestTimeout ()).ResponseAsync |> expectAbsent "etcd's API"
 
-            for path in [ "kv/default/secret"; "kv/default"; "watch/default" ] do
-                use! reply = http.GetAsync $"http://127.0.0.1:{edge.Ports.Rest}/v1/{path}"
-                Expect.equal reply.StatusCode HttpStatusCode.Forbidden path
+                for path in [ "kv/default/secret"; "kv/default"; "watch/default" ] do
+                    use! reply = http.GetAsync $"http://127.0.0.1:{edge.Ports.Rest}/v1/{path}"
+                    Expect.equal reply.StatusCode HttpStatusCode.Forbidden path
 
-            for line in [ "site promote"; "site promote --force --yes --give-up-tables default" ] do
-                do! edge.Run line |> refusedWith "needs all tables"
+                for line in [ "site promote"; "site promote --force --yes --give-up-tables default" ] do
+                    do! edge.Run line |> expectRefusedWith "needs all tables"
 
-            do! untilPrints "eu-1 will stop serving" (fun () -> home.Run "limit set site-tables eu-* ue-* --dry-run")
-            do! home.Run "limit set site-tables eu-* ue-*" |> refusedWith "'ue-*' matches no table"
-            do! edge.Run $"backup create {backup} --tables eu-a" |> succeeds
-            do! edge.Stop()
-            do! regatta $"backup create {backup} --data-dir {edge.Data}" |> refusedWith "missing on this disk"
-            do! regatta $"site recover --data-dir {edge.Data} --yes" |> succeeds
-            do! edge.Start()
-            do! edge.Run "kv get secret" |> refusedWith absent
-        })
+                do! untilPrints "eu-1 will stop serving" (fun () -> home.Run "limit set site-tables eu-* ue-* --dry-run")
+                do! home.Run "limit set site-tables eu-* ue-*" |> expectRefusedWith "'ue-*' matches no table"
+                do! edge.Run $"backup create {backup} --tables eu-a" |> succeeds
+                do! edge.Stop()
+                do! regatta $"backup create {backup} --data-dir {edge.Data}" |> expectRefusedWith "missing on this disk"
+                do! regatta $"site recover --data-dir {edge.Data} --yes" |> succeeds
+                do! edge.Start()
+                do! edge.Run "kv get secret" |> expectRefusedWith absentMessage
+            })
 
 let private takenAndReturned =
-    drill "a site of three erases a table that is taken from it and fetches it again, also with a node that missed both" (fun fleet ->
+    onRealNodes "a site of three erases a table that is taken from it and fetches it again, also with a node that missed both" (fun fleet ->
         task {
             let! home = fleet.Leader(named "home")
             do! runAll home.Run [ "table create eu-a"; "kv put key value-0" ]
-            let site = fleet.Site("follower", 3, named "eu-1" @ [ "--replication.leader-address"; home.AddressForSites ])
+            let site = fleet.Site("follower", 3, named "eu-1" @ [ "--replication.leader-address"; home.ReplicationAddress ])
             let! _ = Task.WhenAll [| for node in site -> node.Start() |]
 
             let states () =
@@ -112,11 +114,11 @@ let private takenAndReturned =
                 // A new state may get the name of a former one that was deleted meanwhile.
                 do! until "each node has one state" (fun () -> Task.FromResult((states ()).Count = 2))
                 let before = states ()
-                use watch = Etcd.Watch.WatchClient(site[0].Etcd).Watch(patiently ())
+                use watch = Etcd.Watch.WatchClient(site[0].Etcd).Watch(withTestTimeout ())
                 do! watch.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "key")))
                 let! _ = watch.ResponseStream.MoveNext CancellationToken.None
                 do! home.Run "limit set site-tables eu-1 eu-* --yes" |> succeeds
-                do! watch.ResponseStream.MoveNext CancellationToken.None |> failsAsAbsent "an open watch"
+                do! watch.ResponseStream.MoveNext CancellationToken.None |> expectAbsent "an open watch"
                 do! until "the files are deleted" (fun () -> Set.intersect before (states ()) |> Set.isEmpty |> Task.FromResult)
                 do! runAll home.Run [ $"kv put key value-{round}"; "limit set site-tables eu-1 unlimited --yes" ]
 
@@ -161,15 +163,15 @@ let private releasesAndForget =
             for site in [ edge; home ] do
                 do! untilPrints "released" (fun () -> site.Run "kv get -t flags limit")
 
-            do! home.Run "site forget home --force --yes" |> refusedWith "is the leader site"
-            do! home.Run "site forget su-1 --yes" |> refusedWith "no site of that name"
+            do! home.Run "site forget home --force --yes" |> expectRefusedWith "is the leader site"
+            do! home.Run "site forget su-1 --yes" |> expectRefusedWith "no site of that name"
             do! untilPrints "will leave" (fun () -> home.Run "site forget us-1 --dry-run")
             do! home.Run "site forget us-1 --yes" |> succeeds
 
             for site in [ home; edge ] do
                 do! untilPrints "(forgotten)" (fun () -> site.Run "limit list site-tables")
-                let! known = V1Ext.Site.SiteClient(site.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
-                Expect.equal (set [ for one in known.Sites -> one.Name ]) (set [ "home"; "eu-1" ]) "sites"
+                let! siteList = V1Ext.Site.SiteClient(site.V1).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
+                Expect.equal (set [ for report in siteList.Sites -> report.Name ]) (set [ "home"; "eu-1" ]) "sites"
         })
 
 let tests =

@@ -13,7 +13,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// A certificate of the group home, with a new key. It is a node's if it has hosts.
-let private issue (tls: Secured) name hosts lifetime =
+let private issue (tls: SecuredFleet) name hosts lifetime =
     use issuer = CertificateAuthority.Load(tls.File "ca.crt", tls.File "ca.key")
     let struct (certificate, key) = issuer.Issue(name, hosts, DateTimeOffset.UtcNow, lifetime, "home")
     let file = tls.File $"{Guid.NewGuid()}.pem"
@@ -21,12 +21,12 @@ let private issue (tls: Secured) name hosts lifetime =
     CertificateFiles(Certificate = file, Key = file, Authorities = tls.File "ca.crt")
 
 let private day = TimeSpan.FromDays 1.
-let private ofNode tls name = issue tls name [| "127.0.0.1" |] day
+let private issueForNode tls name = issue tls name [| "127.0.0.1" |] day
 let private options (files: CertificateFiles) = [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
 let private revoke (files: CertificateFiles) = $"access revoke --certificate {files.Certificate} *"
 
 let private listAs (invoker: CallInvoker) =
-    statusOf (V1.Tables.TablesClient(invoker).ListAsync(V1.ListTablesRequest(), patiently ()).ResponseAsync)
+    statusOf (V1.Tables.TablesClient(invoker).ListAsync(V1.ListTablesRequest(), withTestTimeout ()).ResponseAsync)
 
 let private admits (node: Node) files =
     task {
@@ -36,9 +36,9 @@ let private admits (node: Node) files =
     }
 
 let private clients =
-    drill "a client's watch ends when its certificate is revoked or expires, and its name stays valid" (fun fleet ->
+    onRealNodes "a client's watch ends when its certificate is revoked or expires, and its name stays valid" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader [ "--tables.names"; "default" ]
             let stolen = issue tls "root" [||] day
             use thief = connect home.Ports.Etcd stolen
@@ -54,31 +54,31 @@ let private clients =
             Expect.equal (before, after = StatusCode.OK) (StatusCode.OK, false) "calls on an open connection"
 
             for file, error in [ "root.crt", "would lock you out"; "127.0.0.1.crt", "the key of the node"; "ca.crt", "of a CA" ] do
-                do! tls.Run(home, $"access revoke --certificate {tls.File file} *") |> fails error
+                do! tls.Run(home, $"access revoke --certificate {tls.File file} *") |> expectFailure error
 
             do! Task.WhenAll(revoked, expired)
         })
 
 let private peers =
-    drill "the nodes of a site close their connections to a revoked peer, and go on without it" (fun fleet ->
+    onRealNodes "the nodes of a site close their connections to a revoked peer, and go on without it" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             do! regatta $"""certs create --dir {tls.File ""} --clients root""" |> succeeds
             File.Copy(tls.File "ca.crt", tls.File "both.crt")
             let site = fleet.LeaderSite(3, named "home")
-            let files = List.map (ofNode tls) [ "first"; "second"; "stolen-peer" ]
-            let! _ = Task.WhenAll [ for node, own in List.zip site files -> node.Start(options own) ]
+            let files = List.map (issueForNode tls) [ "first"; "second"; "stolen-peer" ]
+            let! _ = Task.WhenAll [ for node, nodeFiles in List.zip site files -> node.Start(options nodeFiles) ]
             do! runAll (fun line -> tls.Run(site[0], line)) [ "access grant root * admin"; revoke files[2] ]
-            do! fleet.Logs "'stolen-peer' has a revoked key"
+            do! fleet.WaitForLog "'stolen-peer' has a revoked key"
             do! eventually "a write succeeds" (fun outcome -> outcome.Code = 0) (fun () -> tls.Run(site[0], "kv put a 1"))
         })
 
 let private servers =
-    drill "a site that starts refuses a server whose key is revoked, and a joined node cannot renew a revoked key" (fun fleet ->
+    onRealNodes "a site that starts refuses a server whose key is revoked, and a joined node cannot renew a revoked key" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
-            let stolen = ofNode tls "stolen-server"
+            let stolen = issueForNode tls "stolen-server"
             let! edge = tls.Join(home, "edge")
             do! tls.Run(home, revoke stolen) |> succeeds
             do! until "the site has saved the key" (fun () -> Task.FromResult(File.Exists(Path.Combine(edge.Data, "revoked-keys"))))
@@ -88,7 +88,7 @@ let private servers =
             // The thief takes over the address of the leader site.
             let impostor = fleet.LeaderSite(1, options stolen).Head
             do! impostor.Start()
-            home.Link.LeadTo(Some impostor.Ports.Replication)
+            home.Link.ForwardTo(Some impostor.Ports.Replication)
             edge.Launch()
 
             for call in [ "Certificate renewal failed"; "(?i)replicat|pull" ] do
@@ -101,7 +101,7 @@ let private servers =
             let! status = listTables home (joinedFiles edge)
             Expect.notEqual status.StatusCode StatusCode.OK "a call of the revoked node"
             edge.Launch()
-            do! fleet.Logs "this node's key was revoked"
+            do! fleet.WaitForLog "this node's key was revoked"
             do! edge.Stop()
             let! token = tls.Invite(home, "edge --add")
             do! edge.Start [ "--join"; token ]
@@ -110,12 +110,12 @@ let private servers =
         })
 
 let private recoveries =
-    drill "a key stays revoked after a forced promotion, and after a restore at a site with or without rules" (fun fleet ->
+    onRealNodes "a key stays revoked after a forced promotion, and after a restore at a site with or without rules" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! standby = fleet.Follower(home, named "standby" @ tls.Options)
-            do! prints "standby" (fun () -> tls.Run(home, "site list"))
+            do! waitForOutput "standby" (fun () -> tls.Run(home, "site list"))
             do! standby.Stop()
             let stolen, backups = issue tls "root" [||] day, fleet.Path "backups"
             do! runAll (fun line -> tls.Run(home, line)) [ revoke stolen; $"backup create {backups}" ]
@@ -126,7 +126,7 @@ let private recoveries =
             Expect.isTrue isAdmitted "the new leader site has missed the revocation"
             home.Launch()
             do! eventually "the new leader site refuses the key" not (fun () -> admits standby stolen)
-            do! prints "revoked key" (fun () -> tls.Run(standby, "access list --credentials"))
+            do! waitForOutput "revoked key" (fun () -> tls.Run(standby, "access list --credentials"))
 
             for rules in [ []; [ "access grant root * admin" ] ] do
                 let! rebuilt = fleet.Leader tls.Options

@@ -37,7 +37,7 @@ let private callAll (port: CallInvoker) =
               V1Ext.Releases.Descriptor ] do
             for method in service.Methods |> Seq.filter (fun method -> not method.IsClientStreaming) do
                 let called = Method<byte array, byte array>(MethodType.ServerStreaming, service.FullName, method.Name, raw, raw)
-                use call = port.AsyncServerStreamingCall(called, null, patiently (), [||])
+                use call = port.AsyncServerStreamingCall(called, null, withTestTimeout (), [||])
                 let! status = statusOf (call.ResponseStream.MoveNext CancellationToken.None)
                 statuses.Add(method.FullName, status)
 
@@ -45,10 +45,10 @@ let private callAll (port: CallInvoker) =
     }
 
 let private rights =
-    drill "a site needs rights to follow, forward and be promoted, and forged announcements of an epoch stop nothing" (fun fleet ->
+    onRealNodes "a site needs rights to follow, forward and be promoted, and forged announcements of an epoch stop nothing" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             issued.Issue("ca", "root", [])
 
             for name in [ "home"; "standby"; "edge"; "web" ] do
@@ -88,17 +88,24 @@ let private rights =
             // A site that may only follow tries to stop the leader site.
             use hostile = dial home.Ports.Replication (Some(issued.Store(Some "edge", "ca")))
             let metadata = Replication.Metadata.MetadataClient hostile.Current.Invoker
-            let! tables = metadata.GetAsync(MetadataRequest(), patiently ())
+            let! tables = metadata.GetAsync(MetadataRequest(), withTestTimeout ())
             let stranger = ByteString.CopyFrom(Guid.NewGuid().ToByteArray())
 
             let appoint =
                 AppointRequest(HistoryId = tables.HistoryId, Node = SiteNode(Site = stranger, Address = "https://127.0.0.1:1"))
 
-            do! metadata.AppointAsync(appoint, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a handover"
+            do!
+                metadata.AppointAsync(appoint, withTestTimeout ()).ResponseAsync
+                |> expectStatus StatusCode.PermissionDenied "a handover"
+
             let farAhead = BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
-            do! metadata.BreakAsync(farAhead, patiently ()).ResponseAsync |> expectStatus StatusCode.FailedPrecondition "a large jump"
+
+            do!
+                metadata.BreakAsync(farAhead, withTestTimeout ()).ResponseAsync
+                |> expectStatus StatusCode.FailedPrecondition "a large jump"
+
             let impostor = fleet.Certificates "impostor"
-            impostor.Found "ca"
+            impostor.CreateAuthority "ca"
             impostor.Issue("ca", "standby", [ "127.0.0.1" ])
 
             let announcement (signer: CertificateStore option) =
@@ -109,13 +116,13 @@ let private rights =
             let altered = announcement (Some(issued.Store(Some "standby", "ca")))
             altered.Epoch.Number <- 8UL
 
-            for why, forged in
+            for reason, forged in
                 [ "not signed", announcement None
                   "signed without the right", announcement (Some(issued.Store(Some "edge", "ca")))
                   "signed with the right name, of another CA", announcement (Some(impostor.Store(Some "standby", "ca")))
                   "changed after it was signed", altered ] do
-                let! reply = metadata.MeetAsync(forged, patiently ())
-                Expect.equal reply.Epoch.Number 0UL $"the epoch after an announcement that is {why}"
+                let! reply = metadata.MeetAsync(forged, withTestTimeout ())
+                Expect.equal reply.Epoch.Number 0UL $"the epoch after an announcement that is {reason}"
 
             do! root home "kv put a 3" |> succeeds
             let! status = root home "status --all"
@@ -146,11 +153,11 @@ let private rights =
         })
 
 let private authorities =
-    drill "connections of clients, nodes and sites are closed when their CA is removed" (fun fleet ->
+    onRealNodes "connections of clients, nodes and sites are closed when their CA is removed" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "leaked"
-            issued.Found "next"
+            issued.CreateAuthority "leaked"
+            issued.CreateAuthority "next"
             issued.Issue("leaked", "thief", [ "127.0.0.1" ])
             issued.Issue("next", "node", [ "127.0.0.1" ])
 
@@ -167,7 +174,7 @@ let private authorities =
             nodes[2].Launch(options "thief" "both")
 
             for node in nodes do
-                do! node.Ready()
+                do! node.WaitForReady()
 
             let! follower = fleet.Follower(nodes[2], options "node" "follower")
             let thief = Some(issued.Store(Some "thief", "both"))
@@ -177,7 +184,7 @@ let private authorities =
 
             let watch (port: CallInvoker) =
                 task {
-                    let call = Etcd.Watch.WatchClient(port).Watch(patiently ())
+                    let call = Etcd.Watch.WatchClient(port).Watch(withTestTimeout ())
                     do! call.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "a")))
                     let! _ = call.ResponseStream.MoveNext CancellationToken.None
                     return call
@@ -186,7 +193,7 @@ let private authorities =
             use! stolen = watch client.Current.Invoker
             use! allowed = watch honest.Current.Invoker
             let request = ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL, Follow = true)
-            use changes = Log.LogClient(site.Current.Invoker).Replicate(request, patiently ())
+            use changes = Log.LogClient(site.Current.Invoker).Replicate(request, withTestTimeout ())
             let! _ = changes.ResponseStream.MoveNext CancellationToken.None
 
             issued.Trust("follower", [ "next" ])
@@ -194,7 +201,7 @@ let private authorities =
 
             issued.Trust("site", [ "next" ])
 
-            let expectClosed why (next: unit -> Task<bool>) =
+            let expectClosed reason (next: unit -> Task<bool>) =
                 task {
                     let! status =
                         statusOf (
@@ -204,7 +211,7 @@ let private authorities =
                             }
                         )
 
-                    Expect.isFalse (status = StatusCode.OK || status = StatusCode.DeadlineExceeded) $"{why} has ended with {status}"
+                    Expect.isFalse (status = StatusCode.OK || status = StatusCode.DeadlineExceeded) $"{reason} has ended with {status}"
                 }
 
             do! expectClosed "a client's watch" (fun () -> stolen.ResponseStream.MoveNext CancellationToken.None)
@@ -217,7 +224,7 @@ let private authorities =
                         return not isReady
                     })
 
-            do! nodes[0].Ready()
+            do! nodes[0].WaitForReady()
 
             do! eventually "the other nodes accept writes" (fun put -> put.Code = 0) (fun () -> run nodes[0] "kv put a 1")
 

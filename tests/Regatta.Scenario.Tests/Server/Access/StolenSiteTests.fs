@@ -19,7 +19,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// The methods that answer a limited site. What they tell is listed in docs/how-to/tables-per-site.md. All others must refuse it.
-let private answering =
+let private allowedMethods =
     set
         [ for service, names in
               [ "regatta.v1.Cluster", "MemberList"
@@ -38,11 +38,11 @@ let private refusal = "the site is not allowed to"
 let private secret = "top-secret"
 
 /// A CA with certificates for an administrator and some sites.
-type Secured(fleet: Fleet) =
+type SecuredFleet(fleet: Fleet) =
     let issued = fleet.Certificates "certificates"
 
     do
-        issued.Found "ca"
+        issued.CreateAuthority "ca"
         issued.Issue("ca", "root", [])
         issued.Issue("ca", "eu-1", [ "edge.example" ])
 
@@ -64,12 +64,12 @@ type Secured(fleet: Fleet) =
             RemoteCertificateValidationCallback = RemoteCertificateValidationCallback(fun _ _ _ _ -> true)
         )
 
-    member secured.Root (node: Node) (line: string) =
+    member secured.RunAsRoot (node: Node) (line: string) =
         let files = secured.Files "root"
         node.Run $"{line} --cacert {files.Authorities} --cert {files.Certificate} --key {files.Key}"
 
 /// Calls every method at every gRPC port, and returns the answers of the ports that have it.
-let private overGrpc (secured: Secured) (node: Node) (headers: Metadata) values =
+let private callAllGrpc (secured: SecuredFleet) (node: Node) (headers: Metadata) values =
     task {
         let answers = ResizeArray()
 
@@ -85,7 +85,7 @@ let private overGrpc (secured: Secured) (node: Node) (headers: Metadata) values 
     }
 
 /// The same for all operations in /openapi.json, and for the methods as JSON.
-let private overHttp (secured: Secured) (node: Node) (token: string) values =
+let private callAllHttp (secured: SecuredFleet) (node: Node) (token: string) values =
     task {
         let answers = ResizeArray()
         use http = new HttpClient(new SocketsHttpHandler(UseProxy = false, SslOptions = secured.Tls "eu-1"))
@@ -109,13 +109,13 @@ let private overHttp (secured: Secured) (node: Node) (token: string) values =
     }
 
 let private everyCall =
-    drill "every method at every port refuses another table, whichever caller and token the site names" (fun fleet ->
+    onRealNodes "every method at every port refuses another table, whichever caller and token the site names" (fun fleet ->
         task {
-            let secured = Secured fleet
+            let secured = SecuredFleet fleet
             let strict = [ "--rest.client-cert-auth"; "true" ]
             let home = fleet.Site("leader", 1, secured.Site "home").Head
             do! home.Start()
-            let root = secured.Root home
+            let root = secured.RunAsRoot home
 
             do!
                 runAll
@@ -134,17 +134,17 @@ let private everyCall =
             for node in [ home; relay ] do
                 do! node.Stop()
                 node.Launch strict
-                do! untilPrints secret (fun () -> secured.Root node "kv get key")
+                do! untilPrints secret (fun () -> secured.RunAsRoot node "kv get key")
 
             use client = secured.Connect("root", home.Ports.Clients)
-            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
+            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), withTestTimeout ())
             let table = status.Tables["default"]
 
             let secrets =
-                [ for one in [ bytes secret; table.ChainHash ] do
-                      yield! [ latin one; one.ToBase64() ] ]
+                [ for secretValue in [ bytes secret; table.ChainHash ] do
+                      yield! [ toLatin1 secretValue; secretValue.ToBase64() ] ]
 
-            let leaks (text: string) = secrets |> List.exists (fun one -> text.Contains(one, StringComparison.Ordinal))
+            let leaks (text: string) = secrets |> List.exists (fun secretValue -> text.Contains(secretValue, StringComparison.Ordinal))
             let direct, relayed = Metadata(), Metadata()
 
             for headers in [ direct; relayed ] do
@@ -162,16 +162,16 @@ let private everyCall =
                       for field in [ "lease"; "id"; "ID"; "TTL"; "ttl_seconds" ] -> field, "1"
                       for field in [ "site"; "by" ] -> field, String(char 0, 16)
                       yield "key", "key"
-                      yield "history_id", latin table.HistoryId
+                      yield "history_id", toLatin1 table.HistoryId
                       yield "incarnation", string table.Incarnation
                       yield "fetch", String('f', 16) ]
 
             for node, headers in List.allPairs [ home; relay ] [ direct; relayed ] do
-                let! grpc = overGrpc secured node headers values
-                let! http = overHttp secured node token values
+                let! grpc = callAllGrpc secured node headers values
+                let! http = callAllHttp secured node token values
                 let all = grpc @ http
                 Expect.equal (all |> List.filter (snd >> leaks)) [] "answers with content or a hash of the table"
-                let unrefused = all |> List.filter (fun (name, text) -> not (answering.Contains name || text.Contains refusal))
+                let unrefused = all |> List.filter (fun (name, text) -> not (allowedMethods.Contains name || text.Contains refusal))
                 if not unrefused.IsEmpty then failtestf "neither refused nor listed as answering: %A" (List.distinct unrefused)
                 let unserved = set [ for method in methods -> method.FullName ] - set (List.map fst grpc)
                 Expect.equal unserved (set [ "maintenance.v1.Maintenance.Reset" ]) "methods that no port implements"
@@ -199,14 +199,14 @@ let private everyCall =
 let private restored =
     simulated "a limit ends open streams, survives a restore, and a forgotten site is refused despite a wider rule" (fun fleet ->
         task {
-            let secured = Secured fleet
+            let secured = SecuredFleet fleet
             let! home = fleet.Leader(secured.Site "home")
             let backup = fleet.Path "backup"
-            let root = secured.Root home
+            let root = secured.RunAsRoot home
             do! runAll root [ "access grant root * admin,write"; "access grant * * follow"; "access grant eu-2 * forward"; "kv put key 1" ]
             use stolen = secured.Connect("eu-1", home.Ports.Replication)
             let request = Replication.ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL, Follow = true)
-            use stream = Replication.Log.LogClient(stolen.Current.Invoker).Replicate(request, patiently ())
+            use stream = Replication.Log.LogClient(stolen.Current.Invoker).Replicate(request, withTestTimeout ())
             let! _ = stream.ResponseStream.MoveNext CancellationToken.None
 
             do!
@@ -216,42 +216,42 @@ let private restored =
 
             try
                 while! stream.ResponseStream.MoveNext CancellationToken.None do
-                    Expect.isFalse ((latin (stream.ResponseStream.Current.ToByteString())).Contains secret) "the stream leaks"
+                    Expect.isFalse ((toLatin1 (stream.ResponseStream.Current.ToByteString())).Contains secret) "the stream leaks"
             with :? RpcException as e ->
                 Expect.equal e.StatusCode StatusCode.PermissionDenied "the end of the stream"
 
             let! edge = fleet.Follower(home, secured.Site "eu-2")
-            do! secured.Root edge "kv put -t eu-a key 1" |> succeeds
-            do! secured.Root edge "kv get key" |> refusedWith "is not at this site"
+            do! secured.RunAsRoot edge "kv put -t eu-a key 1" |> succeeds
+            do! secured.RunAsRoot edge "kv get key" |> expectRefusedWith "is not at this site"
             do! root "access grant eu-2 * forward,promote" |> succeeds
-            do! untilPrints secret (fun () -> secured.Root edge "kv get key")
+            do! untilPrints secret (fun () -> secured.RunAsRoot edge "kv get key")
             do! root "site forget eu-2 --force --yes" |> succeeds
             let! rules = root "access list" |> output
             Expect.isFalse (rules.Contains "eu-2") "its rule remains"
-            do! secured.Root edge "kv put -t eu-a key 2" |> refusedWith "was forgotten"
+            do! secured.RunAsRoot edge "kv put -t eu-a key 2" |> expectRefusedWith "was forgotten"
 
             let! next = fleet.Leader(secured.Site "home")
-            do! secured.Root next $"backup restore {backup} --replace --yes" |> succeeds
-            let! placements = secured.Root next "limit list site-tables" |> output
+            do! secured.RunAsRoot next $"backup restore {backup} --replace --yes" |> succeeds
+            let! placements = secured.RunAsRoot next "limit list site-tables" |> output
             Expect.stringContains placements "eu-*" "placements after a restore"
         })
 
 let private sendReport (site: Replication.Metadata.MetadataClient) (report: V1Ext.SiteReport) : Threading.Tasks.Task =
     let delta = Replication.ReportDelta()
     delta.Reports.Add report
-    site.SendReportsAsync(Replication.ReportBatch(Delta = delta), patiently ()).ResponseAsync
+    site.SendReportsAsync(Replication.ReportBatch(Delta = delta), withTestTimeout ()).ResponseAsync
 
 let private borrowed =
-    drill "a site can use neither the snapshot that another site has opened, nor that site's name or id" (fun fleet ->
+    onRealNodes "a site can use neither the snapshot that another site has opened, nor that site's name or id" (fun fleet ->
         task {
-            let secured = Secured fleet
+            let secured = SecuredFleet fleet
             let! home = fleet.Leader(secured.Site "home")
             let rules = [ "access grant root * admin"; "access grant * * follow" ]
-            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "kv put key 1"; "limit set site-tables eu-* eu-* --yes" ])
+            do! runAll (secured.RunAsRoot home) (rules @ [ "table create eu-a"; "kv put key 1"; "limit set site-tables eu-* eu-* --yes" ])
             use stolen = secured.Connect("eu-1", home.Ports.Replication)
             use trusted = secured.Connect("relay", home.Ports.Replication)
             use client = secured.Connect("root", home.Ports.Clients)
-            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
+            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), withTestTimeout ())
             let history = status.Tables["default"].HistoryId
             let idOf (filler: char) = bytes (String(filler, 16))
 
@@ -259,15 +259,15 @@ let private borrowed =
                 let request = Replication.FilesRequest(Table = bytes table, HistoryId = history, Fetch = idOf 'f', Call = method)
                 request.Incarnation <- status.Tables[table].Incarnation
                 request.Request <- ByteString.CopyFrom body
-                Replication.Snapshot.SnapshotClient(port).FilesAsync(request, patiently ()).ResponseAsync
+                Replication.Snapshot.SnapshotClient(port).FilesAsync(request, withTestTimeout ()).ResponseAsync
 
             // The layouts are those of SnapshotOpen.cs and SnapshotRead.cs.
             let! opened = files trusted.Current.Invoker "default" 24u (Array.append [| 1uy |] (Array.zeroCreate 32))
             let snapshot = Array.sub (opened.Reply.ToByteArray()) 10 16
             let firstByte = Array.concat [ [| 1uy |]; snapshot; Array.zeroCreate 12; BitConverter.GetBytes 1 ]
-            let! theirs = files stolen.Current.Invoker "eu-a" 25u firstByte
-            let! ours = files trusted.Current.Invoker "default" 25u firstByte
-            Expect.equal (theirs.Reply.Length, ours.Reply.Length) (2, 11) "a reply without data, and one with a byte"
+            let! stolenFiles = files stolen.Current.Invoker "eu-a" 25u firstByte
+            let! trustedFiles = files trusted.Current.Invoker "default" 25u firstByte
+            Expect.equal (stolenFiles.Reply.Length, trustedFiles.Reply.Length) (2, 11) "a reply without data, and one with a byte"
 
             for port, id, name in [ trusted, 'r', "relay"; stolen, 'r', "eu-1"; stolen, 'x', "standby"; stolen, 'e', "eu-1" ] do
                 let metadata = Replication.Metadata.MetadataClient port.Current.Invoker
@@ -275,55 +275,55 @@ let private borrowed =
                 let node =
                     Replication.SiteNode(Site = idOf id, NodeId = 1UL, SiteName = name, Address = $"https://127.0.0.1:{name.Length}")
 
-                let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = history, Node = node), patiently ())
+                let! _ = metadata.MeetAsync(Replication.Meeting(HistoryId = history, Node = node), withTestTimeout ())
                 do! sendReport metadata (V1Ext.SiteReport(Id = idOf id, Name = name, AgeMs = 0UL))
 
-            let! known = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
-            Expect.equal [ for site in known.Sites -> site.Name ] [ "home"; "eu-1"; "relay" ] "sites"
+            let! siteList = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
+            Expect.equal [ for site in siteList.Sites -> site.Name ] [ "home"; "eu-1"; "relay" ] "sites"
         })
 
 let private promotion =
     simulated "a forced promotion that trusts a limited site takes its tables, but not its catalogue" (fun fleet ->
         task {
-            let secured = Secured fleet
+            let secured = SecuredFleet fleet
             let! home = fleet.Leader(secured.Site "home")
             let rules = [ "access grant root * admin"; "access grant * * follow"; "access grant relay * promote" ]
-            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes" ])
+            do! runAll (secured.RunAsRoot home) (rules @ [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes" ])
             let! edge = fleet.Follower(home, secured.Site "eu-2")
             let! standby = fleet.Follower(home, secured.Site "relay")
-            do! untilPrints "eu-2" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! untilPrints "eu-2" (fun () -> secured.RunAsRoot standby "site promote --force --dry-run")
             do! standby.Stop()
-            do! runAll (secured.Root home) [ "access grant thief * admin"; "kv put -t eu-a key newest" ]
-            do! untilPrints "thief" (fun () -> secured.Root edge "access list")
-            do! untilPrints "newest" (fun () -> secured.Root edge "kv get -t eu-a key")
+            do! runAll (secured.RunAsRoot home) [ "access grant thief * admin"; "kv put -t eu-a key newest" ]
+            do! untilPrints "thief" (fun () -> secured.RunAsRoot edge "access list")
+            do! untilPrints "newest" (fun () -> secured.RunAsRoot edge "kv get -t eu-a key")
             do! home.Stop()
             do! standby.Start()
-            do! secured.Root standby "site promote --force --yes --trust-sites eu-2" |> succeeds
-            let! value = secured.Root standby "kv get -t eu-a key" |> output
-            let! rules = secured.Root standby "access list" |> output
+            do! secured.RunAsRoot standby "site promote --force --yes --trust-sites eu-2" |> succeeds
+            let! value = secured.RunAsRoot standby "kv get -t eu-a key" |> output
+            let! rules = secured.RunAsRoot standby "access list" |> output
             Expect.equal (value, rules.Contains "thief") ("newest", false) "the value, and whether the rule was taken"
         })
 
 /// A leader site that limits `eu-*`, and lets `relay` be promoted.
-let private limiting (fleet: Fleet) (secured: Secured) =
+let private startLimitingLeader (fleet: Fleet) (secured: SecuredFleet) =
     task {
         let! home = fleet.Leader(secured.Site "home")
         let rules = [ "access grant root * admin"; "access grant * * follow"; "access grant relay * promote" ]
-        do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes" ])
+        do! runAll (secured.RunAsRoot home) (rules @ [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes" ])
         return home
     }
 
 let private claims =
     simulated "a site can neither renew another site's report, nor register its address or any number of nodes" (fun fleet ->
         task {
-            let secured = Secured fleet
-            let! home = limiting fleet secured
+            let secured = SecuredFleet fleet
+            let! home = startLimitingLeader fleet secured
             use stolen = secured.Connect("eu-1", home.Ports.Replication)
             use trusted = secured.Connect("relay", home.Ports.Replication)
             use client = secured.Connect("root", home.Ports.Clients)
             let thief = Replication.Metadata.MetadataClient stolen.Current.Invoker
             let relay = Replication.Metadata.MetadataClient trusted.Current.Invoker
-            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), patiently ())
+            let! status = V1.Cluster.ClusterClient(client.Current.Invoker).StatusAsync(V1.StatusRequest(), withTestTimeout ())
             let idOf (number: int) = bytes $"%016d{number}"
 
             // The first claim of the thief has the address of the relay.
@@ -331,7 +331,10 @@ let private claims =
                 let caller, name = if number = 0 then relay, "relay" else thief, "eu-1"
                 let address = $"https://127.0.0.1:{max number 1}"
                 let node = Replication.SiteNode(Site = idOf number, NodeId = 1UL, SiteName = name, Address = address)
-                let! _ = caller.MeetAsync(Replication.Meeting(HistoryId = status.Tables["default"].HistoryId, Node = node), patiently ())
+
+                let! _ =
+                    caller.MeetAsync(Replication.Meeting(HistoryId = status.Tables["default"].HistoryId, Node = node), withTestTimeout ())
+
                 ()
 
             do! sendReport relay (V1Ext.SiteReport(Id = idOf 0, Name = "relay", AgeMs = 5000UL, Edition = 7UL))
@@ -339,17 +342,17 @@ let private claims =
             for sender, expected in [ thief, 0UL; relay, 9UL ] do
                 let delta = Replication.ReportDelta()
                 delta.Renewals.Add(Replication.ReportRenewal(Site = idOf 0, Edition = 7UL, BehindBytes = 9UL))
-                let! _ = sender.SendReportsAsync(Replication.ReportBatch(Delta = delta), patiently ())
-                let! known = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), patiently ())
+                let! _ = sender.SendReportsAsync(Replication.ReportBatch(Delta = delta), withTestTimeout ())
+                let! siteList = V1Ext.Site.SiteClient(client.Current.Invoker).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
 
                 Expect.equal
-                    [ for site in known.Sites do
+                    [ for site in siteList.Sites do
                           if site.Name = "relay" then site.BehindBytes ]
                     [ expected ]
                     "the lag"
 
                 let registered =
-                    [ for site in known.Sites do
+                    [ for site in siteList.Sites do
                           if site.Name = "eu-1" then int (site.Id.ToStringUtf8()) ]
 
                 Expect.equal (List.sort registered) [ 2..33 ] "registered ids"
@@ -358,56 +361,56 @@ let private claims =
 let private forgottenRelay =
     simulated "a forced promotion takes nothing from a forgotten site whose address is still configured" (fun fleet ->
         task {
-            let secured = Secured fleet
-            let! home = limiting fleet secured
+            let secured = SecuredFleet fleet
+            let! home = startLimitingLeader fleet secured
             let! edge = fleet.Follower(home, secured.Site "eu-2")
-            let upstreams = [ "--replication.leader-address"; $"{home.AddressForSites},{edge.AddressForSites}" ]
+            let upstreams = [ "--replication.leader-address"; $"{home.ReplicationAddress},{edge.ReplicationAddress}" ]
             let standby = fleet.Site("follower", 1, secured.Site "relay" @ upstreams).Head
             do! standby.Start()
-            do! secured.Root home "site forget eu-2 --force --yes" |> succeeds
-            do! untilPrints "is not trusted" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! secured.RunAsRoot home "site forget eu-2 --force --yes" |> succeeds
+            do! untilPrints "is not trusted" (fun () -> secured.RunAsRoot standby "site promote --force --dry-run")
         })
 
 let private replaced =
     simulated "a replaced leader site that a placement matches keeps its surplus writes" (fun fleet ->
         task {
-            let secured = Secured fleet
-            let! home = limiting fleet secured
+            let secured = SecuredFleet fleet
+            let! home = startLimitingLeader fleet secured
             let limit = [ "access grant home * promote"; "limit set site-tables home eu-* --yes"; "access grant home * follow" ]
-            do! runAll (secured.Root home) limit
+            do! runAll (secured.RunAsRoot home) limit
             let! standby = fleet.Follower(home, secured.Site "relay")
-            do! untilPrints "home" (fun () -> secured.Root standby "site promote --force --dry-run")
+            do! untilPrints "home" (fun () -> secured.RunAsRoot standby "site promote --force --dry-run")
             do! standby.Stop()
-            do! secured.Root home "kv put only-here 1" |> succeeds
+            do! secured.RunAsRoot home "kv put only-here 1" |> succeeds
             do! home.Stop()
             do! standby.Start()
-            do! secured.Root standby "site promote --force --yes" |> succeeds
+            do! secured.RunAsRoot standby "site promote --force --yes" |> succeeds
             home.Launch()
-            do! secured.Root standby "access grant marker * read" |> succeeds
-            do! untilPrints "marker" (fun () -> secured.Root home "access list")
-            do! secured.Root home "kv get key" |> refusedWith "is not at this site"
-            do! secured.Root standby "limit set site-tables home unlimited --yes" |> succeeds
-            do! untilPrints "only-here" (fun () -> secured.Root home "site surplus --table default")
+            do! secured.RunAsRoot standby "access grant marker * read" |> succeeds
+            do! untilPrints "marker" (fun () -> secured.RunAsRoot home "access list")
+            do! secured.RunAsRoot home "kv get key" |> expectRefusedWith "is not at this site"
+            do! secured.RunAsRoot standby "limit set site-tables home unlimited --yes" |> succeeds
+            do! untilPrints "only-here" (fun () -> secured.RunAsRoot home "site surplus --table default")
         })
 
 let private unrecorded =
     simulated "a node warns if the leader site does not record its address" (fun fleet ->
         task {
-            let secured = Secured fleet
-            let! home = limiting fleet secured
+            let secured = SecuredFleet fleet
+            let! home = startLimitingLeader fleet secured
             let! edge = fleet.Follower(home, named "eu-3" @ List.skip 2 (secured.Site "eu-2"))
-            do! untilPrints "has not recorded" (fun () -> secured.Root edge "status")
+            do! untilPrints "has not recorded" (fun () -> secured.RunAsRoot edge "status")
         })
 
 /// The first frame that node 1 of the site `home` sends to node 2 if its disk is empty.
-let private hello =
+let private helloFrame =
     let site = [| yield! "home"B; 0uy; yield! "raft"B |]
     let ids = Array.append (BitConverter.GetBytes 1L) (BitConverter.GetBytes 2L)
     let version = byte Regatta.Core.FormatVersion.Current
     let body = Array.concat [ "RGTA"B; [| version; 0uy; byte site.Length; 0uy |]; site; ids; Array.zeroCreate 49 ]
     Array.concat [ BitConverter.GetBytes body.Length; Array.zeroCreate 12; [| 1uy; 0uy |]; body ]
 
-let private listens (port: int) =
+let private isListening (port: int) =
     try
         use socket = new TcpClient("127.0.0.1", port)
         socket.Connected
@@ -415,18 +418,18 @@ let private listens (port: int) =
         false
 
 let private raftPort =
-    drill "the Raft port refuses a site that poses as a missing node of the leader site" (fun fleet ->
+    onRealNodes "the Raft port refuses a site that poses as a missing node of the leader site" (fun fleet ->
         task {
-            let secured = Secured fleet
+            let secured = SecuredFleet fleet
             let site = fleet.Site("leader", 3, secured.Site "home")
             site[1].Launch()
-            do! until "it listens" (fun () -> Task.FromResult(listens site[1].Ports.Raft))
+            do! until "it listens" (fun () -> Task.FromResult(isListening site[1].Ports.Raft))
 
             for name, isAnswered in [ "eu-1", false; "home", true ] do
                 use socket = new TcpClient("127.0.0.1", site[1].Ports.Raft)
                 use tls = new SslStream(socket.GetStream())
                 do! tls.AuthenticateAsClientAsync(secured.Tls name)
-                do! tls.WriteAsync(hello, 0, hello.Length)
+                do! tls.WriteAsync(helloFrame, 0, helloFrame.Length)
                 let! received = tls.ReadAsync(Array.zeroCreate 1, 0, 1)
                 Expect.equal (received > 0) isAnswered $"{name} gets an answer"
         })

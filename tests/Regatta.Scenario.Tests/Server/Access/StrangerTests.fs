@@ -12,7 +12,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// What answers a stranger. A new method or route must refuse it, or be added here.
-let private answering =
+let private publicMethods =
     set
         [ "etcdserverpb.Auth.AuthStatus"
           "regatta.v1ext.Access.GetSignIn"
@@ -29,10 +29,10 @@ let private refusals =
       "authentication failed" ]
 
 let private walk =
-    drill "every method and route of every port refuses it, or shows nothing" (fun fleet ->
+    onRealNodes "every method and route of every port refuses it, or shows nothing" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             issued.Issue("ca", "home", [ "127.0.0.1" ])
             let files = issued.Files(Some "home", "ca")
 
@@ -89,17 +89,17 @@ let private walk =
                 for route in [ "/"; "/healthz"; "/readyz"; "/metrics"; "/openapi.json"; "/version"; "/health"; "/livez" ] do
                     do! send port "GET" route $"GET {route}" None
 
-            let shows (text: string) = [ "hidden-"; string ports.Raft; string ports.Replication ] |> List.exists text.Contains
+            let leaksDetails (text: string) = [ "hidden-"; string ports.Raft; string ports.Replication ] |> List.exists text.Contains
 
             Expect.equal
                 [ for name, text in answers do
-                      if shows text then name ]
+                      if leaksDetails text then name ]
                 []
                 "answers with a name or an address"
 
             let unknown =
                 [ for name, text in answers do
-                      if not (List.exists (fun (refusal: string) -> text.Contains refusal) refusals || answering.Contains name) then
+                      if not (List.exists (fun (refusal: string) -> text.Contains refusal) refusals || publicMethods.Contains name) then
                           name, text ]
 
             if not unknown.IsEmpty then failtestf "neither refused nor listed as answering: %A" (List.distinct unknown)

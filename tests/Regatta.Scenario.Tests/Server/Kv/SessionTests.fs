@@ -9,7 +9,7 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private promote = "site promote --force --yes"
+let private promoteCommand = "site promote --force --yes"
 
 /// Both sites have `key` with the values `old` and then `current`, and the table `other`.
 let private partitioned (name: string) (body: Fleet -> Node -> Node -> Task<unit>) =
@@ -24,7 +24,7 @@ let private partitioned (name: string) (body: Fleet -> Node -> Node -> Task<unit
             do! body fleet leader follower
         })
 
-let private fails (reason: string) (running: Task<Outcome>) =
+let private expectFailure (reason: string) (running: Task<Outcome>) =
     task {
         let! outcome = running
         Expect.stringContains outcome.Errors reason "the error"
@@ -50,10 +50,10 @@ let private reverts =
             use ofTable = V1Ext.History.HistoryClient(leader.V1).RevertAsync(past, headers)
             let! _ = ofTable.ResponseAsync
             File.WriteAllText(fleet.Path "table", ofTable.GetTrailers().GetValue "regatta-session")
-            do! follower.Run promote |> succeeds
+            do! follower.Run promoteCommand |> succeeds
 
             for file in [ session; fleet.Path "table" ] do
-                do! follower.Run $"table revert default key --session {file}" |> fails "discarded"
+                do! follower.Run $"table revert default key --session {file}" |> expectFailure "discarded"
         })
 
 let private merged =
@@ -72,11 +72,11 @@ let private merged =
                 }
 
             do! write leader "lost"
-            do! follower.Run promote |> succeeds
+            do! follower.Run promoteCommand |> succeeds
             do! write follower "first"
             do! write follower "second"
             do! readWith [ "first"; "second" ] |> succeeds
-            do! readWith [ "first"; "lost"; "second" ] |> fails "from before a recovery"
+            do! readWith [ "first"; "lost"; "second" ] |> expectFailure "from before a recovery"
             do! follower.Run $"""kv get key --session {fleet.Path "merged"}""" |> succeeds
         })
 
@@ -85,8 +85,8 @@ let private lostTable =
         task {
             let session = fleet.Path "session"
             do! runAll leader.Run [ "table delete default --yes"; "table create default"; $"kv put key lost --session {session}" ]
-            do! follower.Run promote |> succeeds
-            do! follower.Run $"kv get key --session {session}" |> fails "discarded"
+            do! follower.Run promoteCommand |> succeeds
+            do! follower.Run $"kv get key --session {session}" |> expectFailure "discarded"
             do! follower.Run $"kv get key --session {session}" |> succeeds
         })
 
@@ -96,9 +96,9 @@ let private newTable =
             do! runAll leader.Run [ "table create new"; "kv put key 1 -t new" ]
 
             for bound in [ "--max-staleness 1ms"; "--min-revision 1 --forward"; "--min-revision 1"; "--revision 1" ] do
-                do! follower.Run $"kv get key -t new {bound} --timeout 2s" |> fails "leader site"
+                do! follower.Run $"kv get key -t new {bound} --timeout 2s" |> expectFailure "leader site"
 
-            use watch = V1.KV.KVClient(follower.V1).Watch(patiently ())
+            use watch = V1.KV.KVClient(follower.V1).Watch(withTestTimeout ())
             let create = V1.CreateWatch(WatchId = 1L, Table = bytes "new", Key = bytes "key", StartRevision = 1UL)
             do! watch.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
             let! _ = watch.ResponseStream.MoveNext System.Threading.CancellationToken.None
@@ -109,16 +109,16 @@ let private newTable =
             leader.Reconnect()
             let! value = output waiting
             Expect.equal value "1" "the read that has waited for the table"
-            do! follower.Run "kv get key -t typo --min-revision 1" |> fails "not found"
+            do! follower.Run "kv get key -t typo --min-revision 1" |> expectFailure "not found"
         })
 
 /// Reads `key` with a session's file and `min_revision`.
-let private readBoth (node: Node) (session: string) (least: int64) (forwards: bool) : Task =
+let private readBoth (node: Node) (session: string) (minRevision: int64) (forwards: bool) : Task =
     let headers = Metadata()
     headers.Add("regatta-session", File.ReadAllText(session).Trim())
     if forwards then headers.Add("regatta-forward", "true")
-    let request = V1.RangeRequest(Table = bytes "default", Key = bytes "key", MinRevision = uint64 least)
-    V1.KV.KVClient(node.V1).RangeAsync(request, headers, deadlineIn patience).ResponseAsync
+    let request = V1.RangeRequest(Table = bytes "default", Key = bytes "key", MinRevision = uint64 minRevision)
+    V1.KV.KVClient(node.V1).RangeAsync(request, headers, deadlineIn testTimeout).ResponseAsync
 
 let private bothBounds =
     onlySimulated "a lagging node checks both the session and min_revision for a lost write, whichever is lower" (fun fleet ->
@@ -129,16 +129,16 @@ let private bothBounds =
             do! untilPrints "3 sites" (fun () -> next.Run "status")
             leader.Link.Close()
             let lostSession, keptSession = fleet.Path "lost", fleet.Path "kept"
-            let! lost = leader.Put("key", "lost")
+            let! lostRevision = leader.Put("key", "lost")
             do! leader.Run $"kv put key lost --session {lostSession}" |> succeeds
             do! leader.Stop()
             lagging.DelayCommits("default", System.TimeSpan.FromSeconds 20.)
-            do! runAll next.Run [ promote; $"kv put key kept --session {keptSession}" ]
-            let! kept = next.Put("key", "kept")
+            do! runAll next.Run [ promoteCommand; $"kv put key kept --session {keptSession}" ]
+            let! keptRevision = next.Put("key", "kept")
             do! untilPrints "kept" (fun () -> lagging.Run "kv get key --consistency global")
-            let! forwarded = readBoth lagging keptSession lost true |> fullStatusOf
+            let! forwarded = readBoth lagging keptSession lostRevision true |> fullStatusOf
             Expect.stringEnds forwarded.Detail "read without min_revision" "the lost revision, at the leader site"
-            let! waited = readBoth lagging lostSession kept false |> fullStatusOf
+            let! waited = readBoth lagging lostSession keptRevision false |> fullStatusOf
             Expect.stringContains waited.Detail "discarded" "the lost session, after the wait"
         })
 
@@ -149,7 +149,7 @@ let private tokenIn (file: string) =
 let private manyMerged =
     partitioned "tokens of many recovered tables can be merged, and a client's session drops the notes" (fun fleet _ follower ->
         task {
-            do! follower.Run promote |> succeeds
+            do! follower.Run promoteCommand |> succeeds
             let tables = [ for index in 1..25 -> $"t{index}" ]
             do! runAll follower.Run [ for table in tables -> $"table create {table}" ]
             let files = [ fleet.Path "first"; fleet.Path "second" ]
@@ -185,22 +185,22 @@ let private fenced =
             do! leader.Stop()
             let restore = leader.ImageDisk()
             do! leader.Start()
-            let! lost = leader.Put("key", "lost")
-            do! follower.Reaches lost
+            let! lostRevision = leader.Put("key", "lost")
+            do! follower.WaitForRevision lostRevision
             do! follower.Stop()
             do! leader.Stop()
             restore ()
             do! leader.Start()
             do! runAll leader.Run [ "kv put key other"; "kv put key last" ]
             do! follower.Start()
-            do! follower.Run "table revert default key --timeout 5s" |> fails "restored from an older backup"
+            do! follower.Run "table revert default key --timeout 5s" |> expectFailure "restored from an older backup"
         })
 
 /// Expects the value as the first change that `kv watch` prints, from the revision that `kv put` has printed.
 let private watchUntil (value: string) (node: Node) (table: string) (written: string) =
     task {
         use printed = new MemoryStream()
-        use errors = new Printed()
+        use errors = new OutputBuffer()
         use interrupt = new System.Threading.CancellationTokenSource()
         let line = $"kv watch key -t {table} --from-{written} --endpoints {node.Endpoint}"
         let watching = start (List.ofArray (line.Split ' ')) printed errors interrupt.Token
@@ -214,7 +214,7 @@ let private watchUntil (value: string) (node: Node) (table: string) (written: st
 let private undone =
     onlySimulated "sessions and watches wait at a lagging site if a promotion has undone a recreation or a deletion" (fun fleet ->
         task {
-            Expect.equal Sessions.SeenTable.LowestBreak Regatta.Core.HistoryBreak.Lowest "the lowest break"
+            Expect.equal Sessions.SeenTable.LowestBreak Regatta.Core.HistoryBreak.MinTargetRevision "the lowest break"
             let! leader = fleet.Leader()
             do! runAll leader.Run [ "table create recreated"; "table create deleted" ]
             let! next = fleet.Follower leader
@@ -222,33 +222,35 @@ let private undone =
             let! lagging = fleet.Follower leader
             do! untilPrints "Healthy: 3 sites" (fun () -> next.Run "status")
             do! next.Stop()
-            let lost, kept, both = fleet.Path "lost", fleet.Path "kept", fleet.Path "both"
+            let lostFile, keptFile, both = fleet.Path "lost", fleet.Path "kept", fleet.Path "both"
             do! runAll leader.Run [ "table delete deleted --yes"; "table delete recreated --yes"; "table create recreated" ]
-            do! leader.Run $"kv put key lost -t recreated --session {lost}" |> succeeds
+            do! leader.Run $"kv put key lost -t recreated --session {lostFile}" |> succeeds
             do! untilPrints "lost" (fun () -> lagging.Run "kv get key -t recreated")
             do! leader.Stop()
             lagging.Link.Close()
             next.Launch()
             next.Link.Close()
-            do! next.Ready()
-            do! runAll next.Run [ promote; $"kv put key kept -t deleted --session {kept}" ]
-            let! written = next.Run $"kv put key kept -t recreated --session {kept} -o simple" |> output
+            do! next.WaitForReady()
+            do! runAll next.Run [ promoteCommand; $"kv put key kept -t deleted --session {keptFile}" ]
+            let! written = next.Run $"kv put key kept -t recreated --session {keptFile} -o simple" |> output
             let watching = watchUntil "kept" lagging "recreated" written
-            File.WriteAllText(both, string ((tokenIn lost).Join(tokenIn kept)))
+            File.WriteAllText(both, string ((tokenIn lostFile).Join(tokenIn keptFile)))
 
-            for session in [ kept; both ] do
-                do! lagging.Run $"kv get key -t recreated --session {session} --timeout 2s" |> fails "has not reached this node yet"
+            for session in [ keptFile; both ] do
+                do!
+                    lagging.Run $"kv get key -t recreated --session {session} --timeout 2s"
+                    |> expectFailure "has not reached this node yet"
 
-            do! lagging.Run $"kv get key -t deleted --session {kept} --timeout 2s" |> fails "leader site"
+            do! lagging.Run $"kv get key -t deleted --session {keptFile} --timeout 2s" |> expectFailure "leader site"
             next.Reconnect()
             lagging.Reconnect()
             do! watching
 
             for table in [ "recreated"; "deleted" ] do
-                let! value = lagging.Run $"kv get key -t {table} --session {kept}" |> output
+                let! value = lagging.Run $"kv get key -t {table} --session {keptFile}" |> output
                 Expect.equal value "kept" table
 
-            do! lagging.Run $"kv get key -t recreated --session {both}" |> fails "before a recovery"
+            do! lagging.Run $"kv get key -t recreated --session {both}" |> expectFailure "before a recovery"
         })
 
 let private recreated =

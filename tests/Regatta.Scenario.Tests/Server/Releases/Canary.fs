@@ -49,12 +49,12 @@ let labWith (fleet: Fleet) (plan: string) =
     }
 
 /// The CI job, for a commit with these files.
-let job (fleet: Fleet) (node: Node) (files: (string * string) list) =
+let runCiJob (fleet: Fleet) (node: Node) (files: (string * string) list) =
     let directory = Directory.CreateDirectory(fleet.Path(Path.GetRandomFileName())).FullName
     files |> List.iter (fun (name, value) -> File.WriteAllText(Path.Combine(directory, name), value))
-    (node.Run $"apply {directory} --release --wait --yes").WaitAsync(patience, clock ())
+    (node.Run $"apply {directory} --release --wait --yes").WaitAsync(testTimeout, clock ())
 
-let exits (code: int) (pattern: string) (running: Task<Outcome>) : Task =
+let expectExit (code: int) (pattern: string) (running: Task<Outcome>) : Task =
     task {
         let! outcome = running
         Expect.equal outcome.Code code (outcome.Errors + outcome.Output)
@@ -62,11 +62,11 @@ let exits (code: int) (pattern: string) (running: Task<Outcome>) : Task =
     }
 
 /// Repeats a command until its output matches.
-let prints (pattern: string) (node: Node) (command: string) : Task =
+let waitForOutput (pattern: string) (node: Node) (command: string) : Task =
     let matches outcome = Regex.IsMatch(outcome.Errors + outcome.Output, pattern, RegexOptions.Singleline)
     eventually $"`{command}` prints /{pattern}/" matches (fun () -> node.Run command)
 
-let statusSays pattern node = prints pattern node "release status default"
+let waitForStatus pattern node = waitForOutput pattern node "release status default"
 
 /// Turns access rules on. Returns the option with the token of each name, and of root.
 let tokens (node: Node) (rights: (string * string) list) =

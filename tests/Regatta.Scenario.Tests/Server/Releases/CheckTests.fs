@@ -16,7 +16,7 @@ open Regatta.Testing.Sites
 
 let private pass, fail, unknown = ReleaseVerdict.Pass, ReleaseVerdict.Fail, ReleaseVerdict.Unknown
 
-let private querying (query: string) = ReleaseCheck(Prometheus = "http://p", Query = query, Max = 0.01)
+let private prometheusCheck (query: string) = ReleaseCheck(Prometheus = "http://p", Query = query, Max = 0.01)
 
 /// Release 1 is in the ring `canary`.
 let private decisionWith (checks: ReleaseCheck list) =
@@ -25,15 +25,15 @@ let private decisionWith (checks: ReleaseCheck list) =
     decision.Rings.Add(RingTarget(Name = "canary", Release = 1L))
     decision
 
-let private problem (check: ReleaseCheck) = string (PlanRules.Problem("default", (decisionWith [ check ]).Plan))
+let private problem (check: ReleaseCheck) = string (ReleasePlanValidator.Validate("default", (decisionWith [ check ]).Plan))
 
 let private bounds =
     testCase "a check is refused if its bounds are missing, reversed or not finite" (fun () ->
         for check, expected in
             [ ReleaseCheck(Prometheus = "http://p", Query = "up"), "needs min or max"
-              ReleaseCheck(querying "up", Min = 1.0), "min is above max"
-              ReleaseCheck(querying "up", Min = nan), "finite"
-              ReleaseCheck(querying "up", Max = infinity), "finite"
+              ReleaseCheck(prometheusCheck "up", Min = 1.0), "min is above max"
+              ReleaseCheck(prometheusCheck "up", Min = nan), "finite"
+              ReleaseCheck(prometheusCheck "up", Max = infinity), "finite"
               ReleaseCheck(Http = "http://h", Min = 0.0), "an HTTP check takes no query, min or max" ] do
             Expect.stringContains (problem check) expected (string check))
 
@@ -48,7 +48,7 @@ let private comparisons =
               "(a < 1) or vector(0)"
               "a and b OR (c <= 1)"
               "job:and:ratio < 1" ] do
-            Expect.stringContains (problem (querying query)) "the query is a comparison" query
+            Expect.stringContains (problem (prometheusCheck query)) "the query is a comparison" query
 
         for query in
             [ "a{b!=\"<\", c='>', d=`==`}"
@@ -60,7 +60,7 @@ let private comparisons =
               "a and on (pod) b > 10"
               "a unless (b < 10)"
               "a))" ] do
-            Expect.equal (problem (querying query)) "" query)
+            Expect.equal (problem (prometheusCheck query)) "" query)
 
 let private answers =
     testCase "each series is compared with the bounds, and NaN, no data and partial results are unknown" (fun () ->
@@ -85,19 +85,19 @@ let private answers =
               body "" "scalar" "[]", unknown, "without a query result", false
               body "" "matrix" "[]", unknown, "a matrix", false
               "<html>", unknown, "without a query result", false ] do
-            let answer = CheckAnswer.OfPrometheus(ReleaseCheck(Min = 0.0, Max = 0.01), 200, Encoding.UTF8.GetBytes text)
+            let answer = ExternalCheckResult.FromPrometheus(ReleaseCheck(Min = 0.0, Max = 0.01), 200, Encoding.UTF8.GetBytes text)
             Expect.equal (answer.Verdict, isNull answer.Remedy) (verdict, works) text
             Expect.stringContains answer.Detail detail text)
 
 let private streaks =
     testCase "allowed failures prove nothing, count for each check, ring and release, and end only with a pass" (fun () ->
         let decision = decisionWith [ for allowed in [ 2u; 1u; 0u ] -> ReleaseCheck(AllowedFailures = allowed) ]
-        let streaks, now = FailureStreaks(), TimeSpan.FromSeconds 1.0
-        let tolerated = pass, Verdicts.Never
+        let streaks, now = CheckFailureStreaks(), TimeSpan.FromSeconds 1.0
+        let tolerated = pass, ReleaseVerdictRules.NotObserved
 
         let count (check: int) (ring: string) (verdict: ReleaseVerdict) =
-            let counted = streaks.Count(decision, check, Evidence(Ring = ring, Verdict = verdict), now)
-            counted.Evidence.Verdict, counted.Made
+            let counted = streaks.Record(decision, check, Evidence(Ring = ring, Verdict = verdict), now)
+            counted.Evidence.Verdict, counted.ObservedAt
 
         Expect.equal
             (List.map (count 0 "canary") [ fail; pass; fail; fail; unknown; fail ])
@@ -111,17 +111,17 @@ let private streaks =
         Expect.equal (count 0 "canary" fail) tolerated "another release")
 
 let private realPrometheus =
-    drill "with a real Prometheus, NaN is unknown, 0 passes, and one bad instance aborts after the allowed failures" (fun fleet ->
+    onRealNodes "with a real Prometheus, NaN is unknown, 0 passes, and one bad instance aborts after the allowed failures" (fun fleet ->
         task {
             Machine.needsCommand "the checks" "prometheus"
             File.WriteAllText(fleet.Path "prometheus.yml", "")
             use! prometheus = Prometheus.Start(fleet.Path "prometheus.yml", fleet.Path "prometheus")
-            let check (query: string) = ReleaseCheck(querying query, Prometheus = prometheus.Address)
+            let check (query: string) = ReleaseCheck(prometheusCheck query, Prometheus = prometheus.Address)
             use client = new Net.Http.HttpClient(Regatta.Security.Connections.HttpHandlers.Create null)
-            let checks = ReleaseChecks(client, TimeProvider.System)
+            let checks = ExternalCheckRunner(client, TimeProvider.System)
             let decision = decisionWith (List.map check [ "max(vector(0)/vector(0))"; "missing"; "vector(0)"; "0.01"; "1/0" ])
-            let! results = checks.RunAsync(decision, FailureStreaks(), TimeSpan.Zero, CancellationToken.None)
-            Expect.equal [ for one in results -> one.Evidence.Verdict ] [ unknown; unknown; pass; pass; fail ] $"%A{results}"
+            let! results = checks.RunAsync(decision, CheckFailureStreaks(), TimeSpan.Zero, CancellationToken.None)
+            Expect.equal [ for result in results -> result.Evidence.Verdict ] [ unknown; unknown; pass; pass; fail ] $"%A{results}"
 
             let! node = fleet.Leader(named "lab")
             let oneBad = check """vector(0) or label_replace(vector(0.9), "instance", "$ring-2", "", "")"""
@@ -129,7 +129,7 @@ let private realPrometheus =
             plan.Rings[0].BakeMs <- 1UL
             do! node.Init plan
             do! node.Release("a", "1")
-            do! node |> EvidenceTests.abortedFor "0.9, above max 0.01, for {instance=\"canary-2\"} (failure 4 in a row, 3 allowed)"
+            do! node |> EvidenceTests.expectAborted "0.9, above max 0.01, for {instance=\"canary-2\"} (failure 4 in a row, 3 allowed)"
         })
 
 let tests = testList "checks" [ bounds; comparisons; answers; streaks; Tier.medium realPrometheus ]

@@ -10,21 +10,27 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private violations (plan: ReleasePlan) (keys: int64, size: int64) (changes: ValueChange list) =
-    GuardRules.ViolationsAsync(plan, Array.ofList changes, struct (keys, size), PlanRuleTests.inlineSchemas (), CancellationToken.None)
-    |> GuardRules.LimitedAsync
+    ReleaseGuardChecks.FindViolationsAsync(
+        plan,
+        Array.ofList changes,
+        struct (keys, size),
+        PlanRuleTests.inlineSchemas (),
+        CancellationToken.None
+    )
+    |> ReleaseGuardChecks.TruncateListAsync
     |> _.Result
 
 /// An empty text expects no violation.
-let private expect (text: string) (found: string array) =
+let private expectViolation (text: string) (actual: string array) =
     if text = "" then
-        Expect.isEmpty found $"%A{found}"
+        Expect.isEmpty actual $"%A{actual}"
     else
-        Expect.stringContains (Array.exactlyOne found) text "the violation"
+        Expect.stringContains (Array.exactlyOne actual) text "the violation"
 
-let private sized length = bytes (String.replicate length "x")
-let private grown before after = ValueChange(Key = bytes "k", Before = sized before, After = sized after)
-let private added length = ValueChange(Key = bytes "k", After = sized (length - 1))
-let private deleted = ValueChange(Key = bytes "kill/a", Before = sized 1)
+let private valueOfSize length = bytes (String.replicate length "x")
+let private grown before after = ValueChange(Key = bytes "k", Before = valueOfSize before, After = valueOfSize after)
+let private added length = ValueChange(Key = bytes "k", After = valueOfSize (length - 1))
+let private deleted = ValueChange(Key = bytes "kill/a", Before = valueOfSize 1)
 let private limits = ReleasePlan(Guards = ReleaseGuards(MaxGrowthPercent = 50u, MaxDeletedPercent = 10u))
 
 let private sizes =
@@ -39,13 +45,13 @@ let private sizes =
       "an empty table may grow to any size", (0L, 0L), [ added 100_000 ], ""
       "keys may be deleted up to the limit", (10L, 100L), [ deleted ], ""
       "new keys do not make up for deleted ones", (9L, 100L), [ deleted; added 7 ], "deletes 1 of 9 keys" ]
-    |> List.map (fun (name, table, changes, text) -> testCase name (fun () -> expect text (violations limits table changes)))
+    |> List.map (fun (name, table, changes, text) -> testCase name (fun () -> expectViolation text (violations limits table changes)))
 
 let private schemaCase (name: string, schema: string, value: string, text: string) =
     testCase $"a schema {name}" (fun () ->
         [ ValueChange(Key = bytes "kill/b", After = bytes value); deleted; grown 1 10_000 ]
         |> violations (PlanRuleTests.withSchema schema) (2L, 10L)
-        |> expect text)
+        |> expectViolation text)
 
 let private schemas =
     let tree = """{"properties": {"name": {"minLength": 1}, "child": {"$ref": "#"}}, "required": ["name"]}"""
@@ -85,9 +91,9 @@ let private backtracking =
 let private bounded =
     testCase "violations are few, short and printable" (fun () ->
         let change = ValueChange(grown 1 100, Key = bytes (String.replicate 1000 "\n"))
-        let found = violations limits (1000L, 1_000_000L) (List.replicate 1000 change)
-        Expect.equal (found.Length, Array.last found) (21, "and more") "the list"
-        Expect.all found (fun text -> text.Length < 200 && not (text.Contains '\n')) "each violation")
+        let actual = violations limits (1000L, 1_000_000L) (List.replicate 1000 change)
+        Expect.equal (actual.Length, Array.last actual) (21, "and more") "the list"
+        Expect.all actual (fun text -> text.Length < 200 && not (text.Contains '\n')) "each violation")
 
 let private hotfixes =
     let plan = PlanRuleTests.withSchema """{"type": "boolean"}"""
@@ -102,7 +108,11 @@ let private hotfixes =
             let fixes = [| for key, value in keys -> Hotfix(Key = bytes key, Value = bytes value) |]
 
             try
-                GuardRules.CheckHotfixAsync(plan, fixes, PlanRuleTests.inlineSchemas (), CancellationToken.None).GetAwaiter().GetResult()
+                ReleaseGuardChecks
+                    .CheckHotfixAsync(plan, fixes, PlanRuleTests.inlineSchemas (), CancellationToken.None)
+                    .GetAwaiter()
+                    .GetResult()
+
                 failtest "it was accepted"
             with :? ServerException as e ->
                 Expect.stringContains e.Message text "the error"))

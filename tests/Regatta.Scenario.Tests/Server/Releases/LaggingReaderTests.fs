@@ -15,10 +15,10 @@ let private bothInCanary () = planOf [ "canary", [ "lab"; "edge" ]; "world", [] 
 
 /// A ring arrives as a snapshot. Returns the file that blocks the directory for snapshots.
 let private blockRings (data: string) =
-    let obstacle = Path.Combine(data, "snapshots")
-    if Directory.Exists obstacle then Directory.Delete(obstacle, true)
-    File.WriteAllText(obstacle, "")
-    obstacle
+    let blockingFile = Path.Combine(data, "snapshots")
+    if Directory.Exists blockingFile then Directory.Delete(blockingFile, true)
+    File.WriteAllText(blockingFile, "")
+    blockingFile
 
 let private lateNews =
     simulated "a site that has not heard of init waits for revisions of its own ring, and then refuses those of another" (fun fleet ->
@@ -28,60 +28,60 @@ let private lateNews =
             do! lab.Init(bothInCanary ())
             do! lab.Release("a", "2")
             let session = Session()
-            do! session.Reads(lab, "2")
-            let reading = session.Reads(edge, "2")
+            do! session.ExpectRead(lab, "2")
+            let reading = session.ExpectRead(edge, "2")
             let! released = revisionAt lab
-            use! own = watch edge (released + 1L)
+            use! edgeWatch = watch edge (released + 1L)
             // The next ring's revisions are two higher.
             use! foreign = watch edge (released + 2L)
             lab.Reconnect()
             do! reading
-            let! _ = foreign.IsCompacted()
+            let! _ = foreign.ExpectCompacted()
             do! lab.Hotfix("kill/x", "on")
-            do! own.Sees [ "kill/x=on" ]
+            do! edgeWatch.ExpectEvents [ "kill/x=on" ]
         })
 
 let private missingRing =
-    drill "without its ring, a site serves the stable release, but no longer as up to date once a release has started" (fun fleet ->
+    onRealNodes "without its ring, a site serves the stable release, but no longer as up to date once a release has started" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             use! watcher = watch edge 0L
-            let obstacle = blockRings edge.Data
+            let blockingFile = blockRings edge.Data
             do! lab.Init(bothInCanary ())
             let! planned = revisionAt lab
-            let strict = [ globally (); V1.RangeRequest(Linearizable = true); V1.RangeRequest(MaxStalenessMs = 60_000UL) ]
-            do! edge.Reaches planned
-            do! Task.WhenAll [| for request in strict -> Session().Reads(edge, "1", request) |]
+            let strict = [ globalRead (); V1.RangeRequest(Linearizable = true); V1.RangeRequest(MaxStalenessMs = 60_000UL) ]
+            do! edge.WaitForRevision planned
+            do! Task.WhenAll [| for request in strict -> Session().ExpectRead(edge, "1", request) |]
             do! lab.Release("a", "2")
-            do! edge.Reaches(planned + 1L)
-            do! Session().Reads(edge, "1")
+            do! edge.WaitForRevision(planned + 1L)
+            do! Session().ExpectRead(edge, "1")
 
             for request in strict do
                 try
-                    do! Session().Reads(edge, "no answer", request, TimeSpan.FromMilliseconds 300.)
+                    do! Session().ExpectRead(edge, "no answer", request, TimeSpan.FromMilliseconds 300.)
                 with :? RpcException as e ->
                     Expect.contains [ StatusCode.Unavailable; StatusCode.DeadlineExceeded ] e.StatusCode "the status"
 
-            let waiting = Session().Reads(edge, "2", globally ())
-            File.Delete obstacle
+            let waiting = Session().ExpectRead(edge, "2", globalRead ())
+            File.Delete blockingFile
             do! waiting
-            do! watcher.Sees [ "a=2" ]
+            do! watcher.ExpectEvents [ "a=2" ]
         })
 
 let private restored =
-    drill "a watch that waits for its ring ends as compacted when the table is restored" (fun fleet ->
+    onRealNodes "a watch that waits for its ring ends as compacted when the table is restored" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             blockRings edge.Data |> ignore
             do! lab.Init(bothInCanary ())
             let! planned = revisionAt lab
-            do! edge.Reaches planned
+            do! edge.WaitForRevision planned
             do! lab.Release("a", "2")
             let! released = revisionAt lab
             use! watcher = watch edge (released + 1L)
             do! succeeds (lab.Run $"""backup create {fleet.Path "backups"}""")
             do! succeeds (lab.Run $"""backup restore {fleet.Path "backups"} --yes --replace""")
-            let! compacted = watcher.IsCompacted()
+            let! compacted = watcher.ExpectCompacted()
             Expect.isGreaterThan compacted released "the compact revision"
         })
 
@@ -100,15 +100,15 @@ let private missedRelease (megabytes: int) (needsSnapshot: bool) =
 
             do! lab.Release("a", "bad")
             do! lab.Abort()
-            do! edge.Has("default", "a=1 kill/x=on")
+            do! edge.ExpectContent("default", "a=1 kill/x=on")
             let! retraction = revisionAt lab
-            let first = Session().Reads(edge, "1", V1.RangeRequest(MinRevision = uint64 retraction - 64UL))
+            let first = Session().ExpectRead(edge, "1", V1.RangeRequest(MinRevision = uint64 retraction - 64UL))
             lab.Reconnect()
             do! first
 
             // A snapshot ends the stream, as it does for any table.
             if not needsSnapshot then
-                let! compacted = watcher.IsCompacted()
+                let! compacted = watcher.ExpectCompacted()
                 Expect.equal compacted retraction "the compact revision"
         })
 
@@ -119,10 +119,10 @@ let private revivedRing =
             do! lab.Init(bothInCanary ())
             use! before = relist lab
             do! lab.Hotfix("kill/x", "on")
-            do! before.Sees [ "kill/x=on" ]
+            do! before.ExpectEvents [ "kill/x=on" ]
 
             for table in [ "default"; "default@canary"; "default@world"; "default@draft" ] do
-                do! edge.Gets(table, "a=1 kill/x=on")
+                do! edge.WaitForContent(table, "a=1 kill/x=on")
 
             // The node must keep running: a restart would make it forget the ring's first watch.
             lab.Link.Close()
@@ -131,11 +131,11 @@ let private revivedRing =
             do! succeeds (edge.Run "site promote --force --yes")
             lab.Reconnect()
             do! edge.Hotfix("kill/x", "back")
-            do! lab.Gets("default@canary", "a=1 kill/x=back")
-            do! lab.Gets("default", "a=1 kill/x=back")
+            do! lab.WaitForContent("default@canary", "a=1 kill/x=back")
+            do! lab.WaitForContent("default", "a=1 kill/x=back")
             use! after = relist lab
             do! edge.Hotfix("kill/x", "off")
-            do! after.Sees [ "kill/x=off" ]
+            do! after.ExpectEvents [ "kill/x=off" ]
         })
 
 let tests =

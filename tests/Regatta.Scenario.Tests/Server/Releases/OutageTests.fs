@@ -21,7 +21,7 @@ let private dangling = policy "ops" "gone"
 
 /// A process that prints each policy that it reads on a line of its own.
 type private Reader(file: string, arguments: string list) =
-    let printed = new Printed()
+    let printed = new OutputBuffer()
 
     let running =
         new Process(StartInfo = ProcessStartInfo(file, arguments, RedirectStandardOutput = true, RedirectStandardError = true))
@@ -35,14 +35,14 @@ type private Reader(file: string, arguments: string list) =
 
     member _.HasExited = running.HasExited
 
-    member _.Seen =
+    member _.SeenValues =
         [ for line in printed.ToString().Split '\n' do
               if line.StartsWith "{\"owner\"" then line ]
 
-    member reader.Gets(value: string) : Task =
+    member reader.WaitForValue(value: string) : Task =
         until $"{file} has read {value}" (fun () ->
             if running.HasExited then failtest $"{file} has exited: {printed}"
-            Task.FromResult(List.tryLast reader.Seen = Some value))
+            Task.FromResult(List.tryLast reader.SeenValues = Some value))
 
     interface IDisposable with
         member _.Dispose() =
@@ -77,8 +77,8 @@ type private Applications(node: Node, ring: string, directory: string, revision:
             for owned in ([ etcdctl; sync; edge; metrics ]: IDisposable list) do
                 owned.Dispose()
 
-let private allGet (value: string) (sites: Applications list) =
-    Task.WhenAll [| for reader in List.collect (fun (site: Applications) -> site.Readers) sites -> reader.Gets value |]
+let private waitForAllReaders (value: string) (sites: Applications list) =
+    Task.WhenAll [| for reader in List.collect (fun (site: Applications) -> site.Readers) sites -> reader.WaitForValue value |]
 
 let private monitor (fleet: Fleet) (sites: Applications list) =
     let targets = sites |> List.map _.Target |> String.concat ", "
@@ -111,31 +111,31 @@ let private goodRelease (leader: Node) =
 /// Cloudflare, 18 November: a file of twice the size.
 let private twiceTheSize (leader: Node) (canary: Applications) =
     task {
-        do! refused "guard" (leader.Release("policy", doubled))
-        let! _ = leader.Releases.StartAsync(StartReleaseRequest(Table = "default", OverrideGuards = true), patiently ())
-        do! leader |> abortedFor "the --exec command exited with code 1"
-        do! allGet good [ canary ]
+        do! expectRefused "guard" (leader.Release("policy", doubled))
+        let! _ = leader.Releases.StartAsync(StartReleaseRequest(Table = "default", OverrideGuards = true), withTestTimeout ())
+        do! leader |> expectAborted "the --exec command exited with code 1"
+        do! waitForAllReaders good [ canary ]
     }
 
 /// Google Cloud, 12 June: a policy with a blank field crashes its readers at once.
 let private blankField (leader: Node) (canary: Applications) =
     task {
         do! leader.Release("policy", blank)
-        do! leader |> abortedFor "were lost"
+        do! leader |> expectAborted "were lost"
         Expect.isTrue canary.Etcdctl.HasExited "etcdctl has crashed"
-        do! canary.Sync.Gets good
+        do! canary.Sync.WaitForValue good
     }
 
 /// Azure Front Door, 29 October: readers look healthy, and crash late in the bake time (after 7 of 10 seconds).
 let private lateCrash (leader: Node) (canary: Applications) =
     task {
         do! leader.Release("policy", dangling)
-        do! leader |> abortedFor "worker_crashes_total"
-        do! canary.Sync.Gets good
+        do! leader |> expectAborted "worker_crashes_total"
+        do! canary.Sync.WaitForValue good
     }
 
 let private outages =
-    drill "a good release reaches all rings; a doubled value, a blank field and a late crash stop in the first" (fun fleet ->
+    onRealNodes "a good release reaches all rings; a doubled value, a blank field and a late crash stop in the first" (fun fleet ->
         task {
             List.iter (Machine.needsCommand "the outages") [ "etcdctl"; "prometheus"; "python3" ]
             let! leader = fleet.Leader(named "us")
@@ -147,22 +147,22 @@ let private outages =
             use us = new Applications(leader, "world", fleet.Path "us", revision)
             let sites = [ lab; west; north; us ]
             use! prometheus = monitor fleet sites
-            do! allGet first sites
+            do! waitForAllReaders first sites
 
-            do! refused "correct the query" (leader.Init(plan prometheus "sum(" 100UL))
+            do! expectRefused "correct the query" (leader.Init(plan prometheus "sum(" 100UL))
             do! leader.Init(plan prometheus noCrashes 100UL)
             do! goodRelease leader
-            do! allGet good sites
+            do! waitForAllReaders good sites
 
             do! leader.Init(plan prometheus noCrashes 10_000UL)
             do! twiceTheSize leader lab
             do! blankField leader lab
             do! lateCrash leader lab
-            Expect.equal (List.distinct lab.Sync.Seen) [ first; good; doubled; blank; dangling ] "what the canary has read"
+            Expect.equal (List.distinct lab.Sync.SeenValues) [ first; good; doubled; blank; dangling ] "what the canary has read"
 
             for site in sites.Tail do
                 for reader in site.Readers do
-                    Expect.equal (reader.Seen, reader.HasExited) ([ first; good ], false) "a reader of a later ring"
+                    Expect.equal (reader.SeenValues, reader.HasExited) ([ first; good ], false) "a reader of a later ring"
         })
 
 let tests = testList "outages" [ Tier.medium outages ]

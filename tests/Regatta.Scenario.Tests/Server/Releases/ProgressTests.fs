@@ -25,7 +25,7 @@ let private findings =
       "a ring that stays out of date is stuck", Decision(), Some "world", 11, "ring 'world' has not applied" ]
     |> List.map (fun (name, decision, late, minutes, pattern) ->
         testCase name (fun () ->
-            match (progress decision late minutes).Finding() with
+            match (progress decision late minutes).GetFinding() with
             | null -> Expect.isMatch "" pattern "no finding"
             | finding -> Expect.isMatch finding.Message pattern "the finding"))
 
@@ -45,14 +45,14 @@ let hasMetric (node: Node) (pattern: string) =
 let private observed =
     simulated "metrics show an aborted and an interrupted release, and regatta status asks for a person" (fun fleet ->
         task {
-            let! leader = StepTests.staged fleet
+            let! leader = StepTests.startStaged fleet
             let! node = fleet.Follower(leader, named "standby")
             do! node.Release("a", "2")
             do! hasMetric leader "rings.*default.*} 1"
             do! node.Abort()
             do! hasMetric leader "rings.*} 0"
             do! hasMetric leader "aborted.*} 1"
-            do! node.Insist()
+            do! node.ForceStartRelease()
             do! hasMetric leader "aborted.*} 0"
             do! hasMetric leader "blocked.*interrupted.*} 0"
             do! leader.Stop()

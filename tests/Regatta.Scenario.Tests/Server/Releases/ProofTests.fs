@@ -11,52 +11,52 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// A watcher is lost after seven seconds.
-let private baking = "rings: [{ name: canary, sites: [lab], bake: 28s }, { name: world }]"
+let private bakingPlan = "rings: [{ name: canary, sites: [lab], bake: 28s }, { name: world }]"
 
 let private retry =
     simulated "a change that killed the only reader is refused again, gets stuck if insisted on, and its revert is green" (fun fleet ->
         task {
-            let! node = labWith fleet baking
+            let! node = labWith fleet bakingPlan
             let! reader = watcher node ""
             let commit = [ "pay", "3OO"; "added", "1" ]
-            let first = job fleet node commit
-            do! node.Gets("default@canary", "added=1 pay=3OO")
+            let first = runCiJob fleet node commit
+            do! node.WaitForContent("default@canary", "added=1 pay=3OO")
             reader.Dispose()
-            do! first |> exits 1 "1 of 1 readers of a changed key were lost"
-            do! job fleet node commit |> exits 6 @"(?s)failed before.*--insist.*were lost"
-            do! node.Run "release start default --dry-run" |> exits 1 "failed before"
+            do! first |> expectExit 1 "1 of 1 readers of a changed key were lost"
+            do! runCiJob fleet node commit |> expectExit 6 @"(?s)failed before.*--insist.*were lost"
+            do! node.Run "release start default --dry-run" |> expectExit 1 "failed before"
 
             do! init fleet node "rings: [{ name: canary, sites: [lab], deadline: 3s }, { name: world }]"
             do! succeeds (node.Run "release start default --insist --yes")
-            do! node.Run "release status default --watch" |> exits 8 "(?s)is stuck.*release promote.*release abort"
-            do! node |> statusSays "unknown +readers that have the change: 0"
-            do! prints "stuck" node "release log default"
-            do! prints "missed its deadline" node "status"
-            do! job fleet node [ "pay", "100" ] |> exits 1 "still in progress"
-            do! node.Has("default@world", "pay=100")
+            do! node.Run "release status default --watch" |> expectExit 8 "(?s)is stuck.*release promote.*release abort"
+            do! node |> waitForStatus "unknown +readers that have the change: 0"
+            do! waitForOutput "stuck" node "release log default"
+            do! waitForOutput "missed its deadline" node "status"
+            do! runCiJob fleet node [ "pay", "100" ] |> expectExit 1 "still in progress"
+            do! node.ExpectContent("default@world", "pay=100")
 
             do! node.Abort()
             do! node.Draft("pay", "300")
-            do! node.Run "release start default --dry-run" |> exits 0 "warning: the same change to 'added' has failed before"
-            do! job fleet node [ "pay", "100" ] |> exits 0 "nothing to release"
-            do! node.Has("default@draft", "pay=100")
+            do! node.Run "release start default --dry-run" |> expectExit 0 "warning: the same change to 'added' has failed before"
+            do! runCiJob fleet node [ "pay", "100" ] |> expectExit 0 "nothing to release"
+            do! node.ExpectContent("default@draft", "pay=100")
             do! succeeds (node.Run "release status default --watch")
         })
 
 let private diluted =
     simulated "readers of another changed key do not outvote those that crash, and start names keys that nobody reads" (fun fleet ->
         task {
-            let! node = labWith fleet baking
+            let! node = labWith fleet bakingPlan
             let! pay = watcher node "pay"
             let! web = Task.WhenAll(Array.init 9 (fun _ -> watcher node "web"))
 
             for key in [ "pay"; "unread"; "web" ] do
                 do! node.Draft(key, "1")
 
-            do! prints @"watches or polls 'unread'\s" node "release start default --dry-run"
+            do! waitForOutput @"watches or polls 'unread'\s" node "release start default --dry-run"
             do! node.StartRelease()
             pay.Dispose()
-            do! node |> EvidenceTests.abortedFor "1 of 1 readers"
+            do! node |> EvidenceTests.expectAborted "1 of 1 readers"
             web |> Array.iter _.Dispose()
         })
 
@@ -74,18 +74,18 @@ let private poller =
                     })
 
             do! node.Release("pay", "200")
-            do! node.Gets("default@world", "pay=200")
+            do! node.WaitForContent("default@world", "pay=200")
             do! node.Promote()
             do! node.Release("pay", "300")
-            do! node.Gets("default@world", "pay=300")
+            do! node.WaitForContent("default@world", "pay=300")
             do! polling.DisposeAsync()
-            do! node |> statusSays "is held in ring world.*1 of 1 readers of a changed key are missing"
+            do! node |> waitForStatus "is held in ring world.*1 of 1 readers of a changed key are missing"
         })
 
 let private limited =
     simulated "a read with a limit counts only for the keys that it returned, in any order and in a transaction" (fun fleet ->
         task {
-            let! node = labWith fleet baking
+            let! node = labWith fleet bakingPlan
             do! node.Release("zone", "1")
             do! node.Complete()
             let kv = Etcd.KV.KVClient node.Etcd
@@ -95,18 +95,18 @@ let private limited =
             txn.Success.Add(Etcd.RequestOp(RequestRange = last))
 
             for _ in 1..10 do
-                let! _ = kv.RangeAsync(last, patiently ())
-                let! _ = kv.TxnAsync(txn, patiently ())
+                let! _ = kv.RangeAsync(last, withTestTimeout ())
+                let! _ = kv.TxnAsync(txn, withTestTimeout ())
                 do! sleep 500.
 
             for key in [ "pay"; "zone" ] do
                 do! node.Draft(key, "2")
 
-            do! prints @"watches or polls 'pay'\s" node "release start default --dry-run"
+            do! waitForOutput @"watches or polls 'pay'\s" node "release start default --dry-run"
         })
 
 let private denied =
-    drill "an application that may not reject is no proof, and its rejection counts once it has the right" (fun fleet ->
+    onRealNodes "an application that may not reject is no proof, and its rejection counts once it has the right" (fun fleet ->
         task {
             Needs.unix "regatta sync"
             let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world }]"
@@ -116,13 +116,13 @@ let private denied =
             use _shop = sync fleet node "grep -Eqx '[0-9]+' app/pay" [ token["shop"] ]
             do! run "kv put -t default@draft pay 200"
             do! run "release start default --yes"
-            do! prints "unknown[^\n]*1 not counted for lack of the right `reject`" node $"release status default {root}"
+            do! waitForOutput "unknown[^\n]*1 not counted for lack of the right `reject`" node $"release status default {root}"
             do! run "release abort default"
             do! run "kv put -t default@draft pay 3OO"
             do! run "release start default --yes"
-            do! prints "unknown[^\n]*tried to reject, but lacks the right" node $"release status default {root}"
+            do! waitForOutput "unknown[^\n]*tried to reject, but lacks the right" node $"release status default {root}"
             do! run "access grant shop default read,reject"
-            do! prints "was aborted in ring canary.*1 rejected" node $"release status default {root}"
+            do! waitForOutput "was aborted in ring canary.*1 rejected" node $"release status default {root}"
         })
 
 let private durable =
@@ -134,8 +134,10 @@ let private durable =
             plan.Thresholds <- ReleaseThresholds(MaxRejections = 1u)
             do! leader.Init plan
             do! leader.Release("pay", "bad")
-            do! lab.Gets("default", "pay=bad")
-            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+            do! lab.WaitForContent("default", "pay=bad")
+
+            let! read =
+                V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), withTestTimeout ())
 
             let reject name (limit: TimeSpan) : Task =
                 let answer = AcknowledgeRequest(Table = "default", Application = name, Rejected = true, Reason = "no")
@@ -143,15 +145,15 @@ let private durable =
                 lab.Releases.AcknowledgeAsync(answer, deadline = deadlineIn limit).ResponseAsync
 
             leader.Link.Close()
-            do! refused "" (reject "first" (TimeSpan.FromSeconds 2.))
+            do! expectRefused "" (reject "first" (TimeSpan.FromSeconds 2.))
             leader.Reconnect()
-            do! reject "first" patience
+            do! reject "first" testTimeout
             do! Task.WhenAll(lab.Stop(), leader.Stop()) :> Task
             do! leader.Start()
             do! lab.Start()
-            do! lab.Gets("default", "pay=bad")
-            do! reject "second" patience
-            do! leader |> EvidenceTests.abortedFor "2 rejected (first: no)"
+            do! lab.WaitForContent("default", "pay=bad")
+            do! reject "second" testTimeout
+            do! leader |> EvidenceTests.expectAborted "2 rejected (first: no)"
         })
 
 let private afterBreaks =
@@ -162,20 +164,22 @@ let private afterBreaks =
             let! lab = fleet.Follower(leader, named "lab" @ short)
             do! leader.Init(twoRings ())
             do! leader.Release("pay", "bad")
-            do! lab.Gets("default", "pay=bad")
-            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+            do! lab.WaitForContent("default", "pay=bad")
+
+            let! read =
+                V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), withTestTimeout ())
 
             for next in [ lab; leader; lab ] do
                 do! untilPrints "Healthy" (fun () -> next.Run "status")
                 do! next.Run "site promote --force --yes" |> succeeds
 
-            do! lab |> statusSays "interrupted"
+            do! lab |> waitForStatus "interrupted"
             do! sleep 10_000.
             do! lab.Resume()
             let answer = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
             answer.Revision <- int64 read.Header.Revision
-            let! _ = lab.Releases.AcknowledgeAsync(answer, patiently ())
-            do! lab |> EvidenceTests.abortedFor "1 rejected (shop: no)"
+            let! _ = lab.Releases.AcknowledgeAsync(answer, withTestTimeout ())
+            do! lab |> EvidenceTests.expectAborted "1 rejected (shop: no)"
         })
 
 let private whileInterrupted =
@@ -185,16 +189,19 @@ let private whileInterrupted =
             let! lab = fleet.Follower(leader, named "lab")
             do! leader.Init(twoRings ())
             do! leader.Release("pay", "bad")
-            do! lab.Gets("default", "pay=bad")
+            do! lab.WaitForContent("default", "pay=bad")
             do! untilPrints "Healthy" (fun () -> lab.Run "status")
             do! lab.Run "site promote" |> succeeds
-            do! lab |> statusSays "interrupted"
-            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+            do! lab |> waitForStatus "interrupted"
+
+            let! read =
+                V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), withTestTimeout ())
+
             let answer = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
             answer.Revision <- int64 read.Header.Revision
-            let! _ = lab.Releases.AcknowledgeAsync(answer, patiently ())
-            do! lab |> statusSays "1 rejected"
-            do! lab.Gets("default@canary", "")
+            let! _ = lab.Releases.AcknowledgeAsync(answer, withTestTimeout ())
+            do! lab |> waitForStatus "1 rejected"
+            do! lab.WaitForContent("default@canary", "")
         })
 
 let private deadCheck =
@@ -203,13 +210,13 @@ let private deadCheck =
             let! node = fleet.Leader(named "lab")
             // The console's page stands for the service's health check.
             let service = fleet.Link()
-            service.LeadTo(Some node.Ports.Rest)
+            service.ForwardTo(Some node.Ports.Rest)
             let rings = "rings: [{ name: canary, sites: [lab] }, { name: world, bake: 1h }]"
             do! init fleet node $"{rings}\nchecks: [{{ http: '{service.Address}/readyz' }}]"
             do! node.Release("pay", "200")
-            do! node |> statusSays "is baking in ring world"
+            do! node |> waitForStatus "is baking in ring world"
             service.Close()
-            do! node |> statusSays "waiting for evidence.*check +canary +unknown[^\n]*cannot be reached"
+            do! node |> waitForStatus "waiting for evidence.*check +canary +unknown[^\n]*cannot be reached"
         })
 
 let private siteDown =
@@ -217,19 +224,19 @@ let private siteDown =
         task {
             let! node = labWith fleet "rings: [{ name: canary, sites: [lab] }, { name: world, approve: true }]"
             let! edge = fleet.Follower(node, named "edge")
-            do! node |> statusSays "edge"
+            do! node |> waitForStatus "edge"
             do! edge.Stop()
             let! reader = watcher node ""
             do! node.Draft("pay", "200")
-            do! prints "skips these silent sites[^\n]*edge" node "release start default --dry-run"
+            do! waitForOutput "skips these silent sites[^\n]*edge" node "release start default --dry-run"
             do! node.StartRelease()
-            do! node |> statusSays "needs approval"
+            do! node |> waitForStatus "needs approval"
             reader.Dispose()
-            do! node |> statusSays "is held.*release resume"
-            do! node.Run "release approve default" |> exits 0 "is held"
+            do! node |> waitForStatus "is held.*release resume"
+            do! node.Run "release approve default" |> expectExit 0 "is held"
             do! node.Resume()
-            do! node |> statusSays "default is complete"
-            do! node.Has("default@world", "pay=200")
+            do! node |> waitForStatus "default is complete"
+            do! node.ExpectContent("default@world", "pay=200")
         })
 
 let tests =

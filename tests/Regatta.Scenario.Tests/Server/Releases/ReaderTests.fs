@@ -23,24 +23,24 @@ let private inUse =
             use! atLab = watch lab 0L
             use! atEdge = watch edge 0L
             let session = Session()
-            do! session.Reads(edge, "1")
+            do! session.ExpectRead(edge, "1")
             do! lab.Init(twoRings ())
-            do! session.Reads(lab, "1")
-            do! session.Reads(edge, "1", globally ())
+            do! session.ExpectRead(lab, "1")
+            do! session.ExpectRead(edge, "1", globalRead ())
             do! lab.Release("a", "bad")
-            do! atLab.Sees [ "a=bad" ]
-            do! Session().Reads(lab, "bad")
-            do! session.Reads(edge, "1", globally ())
+            do! atLab.ExpectEvents [ "a=bad" ]
+            do! Session().ExpectRead(lab, "bad")
+            do! session.ExpectRead(edge, "1", globalRead ())
             do! lab.Abort()
-            do! atLab.Sees [ "a=1" ]
+            do! atLab.ExpectEvents [ "a=1" ]
             do! lab.Release("a", "2")
             do! lab.Promote()
-            do! atEdge.Sees [ "a=2" ]
-            do! session.Reads(edge, "2")
+            do! atEdge.ExpectEvents [ "a=2" ]
+            do! session.ExpectRead(edge, "2")
 
             let! after = etcdGet edge 0L
-            let! progress = atEdge.Ask(Etcd.WatchRequest(ProgressRequest = Etcd.WatchProgressRequest()))
-            let! status = Etcd.Maintenance.MaintenanceClient(edge.Etcd).StatusAsync(Etcd.StatusRequest(), patiently ())
+            let! progress = atEdge.Send(Etcd.WatchRequest(ProgressRequest = Etcd.WatchProgressRequest()))
+            let! status = Etcd.Maintenance.MaintenanceClient(edge.Etcd).StatusAsync(Etcd.StatusRequest(), withTestTimeout ())
 
             for header in [ after.Header; progress.Header; status.Header ] do
                 Expect.equal (header.ClusterId, header.Revision) (before.Header.ClusterId, after.Kvs[0].ModRevision) "the header"
@@ -54,16 +54,16 @@ let private afterRemoval =
         task {
             let! lab, edge = twoSites fleet
             do! lab.Init(twoRings ())
-            do! edge.Gets("default@world", "a=1")
+            do! edge.WaitForContent("default@world", "a=1")
             lab.Link.Close()
-            let! _ = lab.Releases.RemoveAsync(V1Ext.RemoveReleasesRequest(Table = "default"), patiently ())
+            let! _ = lab.Releases.RemoveAsync(V1Ext.RemoveReleasesRequest(Table = "default"), withTestTimeout ())
             let! _ = lab.Put("a", "2")
             let session = Session()
-            do! session.Reads(lab, "2")
-            do! refused "cannot catch up" (session.Reads(edge, "2"))
+            do! session.ExpectRead(lab, "2")
+            do! expectRefused "cannot catch up" (session.ExpectRead(edge, "2"))
             lab.Reconnect()
-            do! edge.Gets("default", "a=2")
-            do! session.Reads(edge, "2")
+            do! edge.WaitForContent("default", "a=2")
+            do! session.ExpectRead(edge, "2")
         })
 
 let private otherRing =
@@ -72,26 +72,26 @@ let private otherRing =
             let! lab, edge = twoSites fleet
             do! lab.Init(twoRings ())
             do! lab.Release("a", "2")
-            do! edge.Gets("default@world", "a=1")
+            do! edge.WaitForContent("default@world", "a=1")
             let session = Session()
-            do! session.Reads(lab, "2")
-            do! refused "another ring" (session.Reads(edge, "1"))
-            do! session.Reads(edge, "1")
+            do! session.ExpectRead(lab, "2")
+            do! expectRefused "another ring" (session.ExpectRead(edge, "1"))
+            do! session.ExpectRead(edge, "1")
             let! foreign = revisionAt lab
-            do! refused "compacted" (etcdGet edge foreign)
-            do! refused "this site's ring" (session.Reads(edge, "1", V1.RangeRequest(Revision = uint64 foreign)))
+            do! expectRefused "compacted" (etcdGet edge foreign)
+            do! expectRefused "this site's ring" (session.ExpectRead(edge, "1", V1.RangeRequest(Revision = uint64 foreign)))
             use! moved = watch edge (foreign + 1L)
-            let! compacted = moved.IsCompacted()
+            let! compacted = moved.ExpectCompacted()
             let! _ = etcdGet edge compacted
             use! again = watch edge compacted
             do! lab.Promote()
-            do! again.Sees [ "a=2" ]
+            do! again.ExpectEvents [ "a=2" ]
 
             do!
                 until "the other ring's site is named as such" (fun () ->
                     task {
                         let request = V1Ext.RevisionSitesRequest(Table = bytes "default")
-                        let! reply = V1Ext.Site.SiteClient(lab.V1).RevisionSitesAsync(request, patiently ())
+                        let! reply = V1Ext.Site.SiteClient(lab.V1).RevisionSitesAsync(request, withTestTimeout ())
                         Expect.equal (int64 reply.Revision) foreign "the revision"
                         return reply.Sites |> Seq.exists _.Reason.Contains("ring 'world'")
                     })
@@ -100,18 +100,18 @@ let private otherRing =
 let private contained =
     simulated "a watch does not replay an aborted release, but one that has seen it gets the retraction" (fun fleet ->
         task {
-            let! node = StepTests.staged fleet
+            let! node = StepTests.startStaged fleet
             let! good = revisionAt node
             do! node.Release("a", "bad")
             let! bad = revisionAt node
             do! node.Abort()
-            do! refused "compacted" (etcdGet node bad)
+            do! expectRefused "compacted" (etcdGet node bad)
             use! lagging = watch node (good + 1L)
-            let! compacted = lagging.IsCompacted()
+            let! compacted = lagging.ExpectCompacted()
 
             for start in [ bad + 1L; compacted ] do
                 use! watcher = watch node start
-                do! watcher.Sees [ "a=1" ]
+                do! watcher.ExpectEvents [ "a=1" ]
 
             let! history = output (node.Run "kv history a --table default")
             Expect.stringContains history "abort of release" "the history is the ring's"
@@ -126,7 +126,7 @@ let private resumed =
 
             let resume (change: unit -> Task) (expected: string) =
                 task {
-                    use call = V1.KV.KVClient(node.V1).Watch(patiently ())
+                    use call = V1.KV.KVClient(node.V1).Watch(withTestTimeout ())
                     do! call.RequestStream.WriteAsync(V1.WatchRequest(Create = position))
                     let! _ = call.ResponseStream.MoveNext CancellationToken.None
                     let created = call.ResponseStream.Current
@@ -162,15 +162,15 @@ let private underLoad =
                         written.Add $"a={written.Count}"
                 }
 
-            do! nodes[2].Reaches(first + 20L)
+            do! nodes[2].WaitForRevision(first + 20L)
             do! nodes[0].Init(twoRings ())
-            do! refused "staged releases" writing
+            do! expectRefused "staged releases" writing
             do! nodes[0].Release("a", "new")
-            do! Task.WhenAll [| for node in nodes -> Session().Reads(node, "new", globally ()) |]
+            do! Task.WhenAll [| for node in nodes -> Session().ExpectRead(node, "new", globalRead ()) |]
 
             for watcher in watchers do
                 use watcher = watcher
-                do! watcher.Sees [ yield! written; "a=new" ]
+                do! watcher.ExpectEvents [ yield! written; "a=new" ]
         })
 
 /// The change ends the follower site's watch. After a relist, it sees the write of a=2.
@@ -182,17 +182,17 @@ let private endsWatches (name: string) (change: Fleet -> Node -> Task) (write: N
             do! lab.Hotfix("kill/x", "on")
             use! watcher = relist edge
             do! change fleet lab
-            let! _ = watcher.IsCompacted()
+            let! _ = watcher.ExpectCompacted()
             use! again = relist edge
             do! write lab
-            do! again.Sees [ "a=2" ]
+            do! again.ExpectEvents [ "a=2" ]
         })
 
 let private endings =
     [ endsWatches "a move to another ring" (fun _ lab -> lab.Init(planOf [ "canary", [ "edge" ]; "world", [] ])) _.Release("a", "2")
       endsWatches
           "release remove"
-          (fun _ lab -> lab.Releases.RemoveAsync(V1Ext.RemoveReleasesRequest(Table = "default"), patiently ()).ResponseAsync)
+          (fun _ lab -> lab.Releases.RemoveAsync(V1Ext.RemoveReleasesRequest(Table = "default"), withTestTimeout ()).ResponseAsync)
           (fun lab -> lab.Put("a", "2"))
       endsWatches
           "a restore"
@@ -208,15 +208,15 @@ let private endings =
               }) ]
 
 /// Skips lines until one contains the text.
-let rec private prints (text: string) (lines: StreamReader) : Task =
+let rec private waitForLine (text: string) (lines: StreamReader) : Task =
     task {
-        match! lines.ReadLineAsync().WaitAsync patience with
+        match! lines.ReadLineAsync().WaitAsync testTimeout with
         | null -> failtest $"the output ended before '{text}'"
-        | line -> if not (line.Contains text) then do! prints text lines
+        | line -> if not (line.Contains text) then do! waitForLine text lines
     }
 
 let private plainHttp =
-    drill "HTTP listings, blocking reads and event streams continue across init, but not in another ring" (fun fleet ->
+    onRealNodes "HTTP listings, blocking reads and event streams continue across init, but not in another ring" (fun fleet ->
         task {
             let! lab, edge = twoSites fleet
             let! _ = lab.Put("b", "1")
@@ -230,20 +230,20 @@ let private plainHttp =
 
             let! nextPage, changes = firstPage ()
             use! events = http.GetStreamAsync(url lab changes)
-            use! known = http.GetAsync(url lab "kv/default/b")
+            use! response = http.GetAsync(url lab "kv/default/b")
             use request = new HttpRequestMessage(HttpMethod.Get, url lab "kv/default/b?wait=80s")
-            request.Headers.IfNoneMatch.Add(nonNull known.Headers.ETag)
+            request.Headers.IfNoneMatch.Add(nonNull response.Headers.ETag)
             let blocking = http.SendAsync request
             do! lab.Init(twoRings ())
             do! lab.Release("b", "released")
             use! changed = blocking
             let! value = changed.Content.ReadAsStringAsync()
             Expect.equal value "released" "the blocking read"
-            do! prints "released" (new StreamReader(events))
+            do! waitForLine "released" (new StreamReader(events))
 
             for path in [ nextPage; changes ] do
                 use! resumed = http.GetStreamAsync(url lab path)
-                do! prints "released" (new StreamReader(resumed))
+                do! waitForLine "released" (new StreamReader(resumed))
 
             let! _ = revisionAt edge
             let! nextPage, changes = firstPage ()
@@ -253,17 +253,17 @@ let private plainHttp =
                 Expect.equal reply.StatusCode HttpStatusCode.Gone path
 
             for node, expected in [ lab, "released"; edge, "1" ] do
-                let request = V1.RangeRequest(globally (), Table = bytes "default", Key = bytes "b")
-                use pages = V1.KV.KVClient(node.V1).IterateRange(request, patiently ())
+                let request = V1.RangeRequest(globalRead (), Table = bytes "default", Key = bytes "b")
+                use pages = V1.KV.KVClient(node.V1).IterateRange(request, withTestTimeout ())
                 let! _ = pages.ResponseStream.MoveNext CancellationToken.None
                 Expect.equal (pages.ResponseStream.Current.Kvs[0].Value) (bytes expected) "IterateRange"
-                use chunks = Etcd.KV.KVClient(node.Etcd).RangeStream(Etcd.RangeRequest(Key = bytes "b"), patiently ())
+                use chunks = Etcd.KV.KVClient(node.Etcd).RangeStream(Etcd.RangeRequest(Key = bytes "b"), withTestTimeout ())
                 let! _ = chunks.ResponseStream.MoveNext CancellationToken.None
                 Expect.equal (chunks.ResponseStream.Current.RangeResponse.Kvs[0].Value) (bytes expected) "RangeStream"
         })
 
 let private etcdctl =
-    drill "an idle etcdctl watch continues across a compaction, init, a release and its abort" (fun fleet ->
+    onRealNodes "an idle etcdctl watch continues across a compaction, init, a release and its abort" (fun fleet ->
         task {
             Machine.needsCommand "etcdctl" "etcdctl"
             let! node = fleet.Leader(named "lab")
@@ -272,15 +272,15 @@ let private etcdctl =
             use client = nonNull (Process.Start(ProcessStartInfo("etcdctl", arguments, RedirectStandardOutput = true)))
 
             try
-                do! prints "stable" client.StandardOutput
+                do! waitForLine "stable" client.StandardOutput
                 let! _ = node.Put("b", "1")
                 let! last = node.Put("b", "2")
-                let! _ = Etcd.KV.KVClient(node.Etcd).CompactAsync(Etcd.CompactionRequest(Revision = last), patiently ())
+                let! _ = Etcd.KV.KVClient(node.Etcd).CompactAsync(Etcd.CompactionRequest(Revision = last), withTestTimeout ())
                 do! node.Init(twoRings ())
                 do! node.Release("a", "bad")
-                do! prints "bad" client.StandardOutput
+                do! waitForLine "bad" client.StandardOutput
                 do! node.Abort()
-                do! prints "stable" client.StandardOutput
+                do! waitForLine "stable" client.StandardOutput
             finally
                 client.Kill()
         })

@@ -18,13 +18,13 @@ let twoSites (fleet: Fleet) =
         let! lab = fleet.Leader(named "lab")
         let! _ = lab.Put("a", "1")
         let! edge = fleet.Follower(lab, named "edge")
-        do! edge.Gets("default", "a=1")
+        do! edge.WaitForContent("default", "a=1")
         return lab, edge
     }
 
 /// Reads the key `a` through etcd's API, linearizably. Revision 0 is the latest.
 let etcdGet (node: Node) (revision: int64) =
-    Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a", Revision = revision), patiently ()).ResponseAsync
+    Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a", Revision = revision), withTestTimeout ()).ResponseAsync
 
 let revisionAt (node: Node) =
     task {
@@ -35,29 +35,29 @@ let revisionAt (node: Node) =
 /// Reads the key `a` in one session.
 type Session() =
     let mutable token = ""
-    let remember (trailers: Metadata) = token <- trailers.GetValue SessionToken.MetadataName |> Option.ofObj |> Option.defaultValue token
+    let saveToken (trailers: Metadata) = token <- trailers.GetValue SessionToken.MetadataName |> Option.ofObj |> Option.defaultValue token
 
-    member _.Reads(node: Node, expected: string, ?request: V1.RangeRequest, ?within: TimeSpan) : Task =
+    member _.ExpectRead(node: Node, expected: string, ?request: V1.RangeRequest, ?within: TimeSpan) : Task =
         task {
             let request = V1.RangeRequest(defaultArg request (V1.RangeRequest()), Table = bytes "default", Key = bytes "a")
             let headers = Metadata()
             headers.Add(SessionToken.MetadataName, token)
-            use call = V1.KV.KVClient(node.V1).RangeAsync(request, headers, deadlineIn (defaultArg within patience))
+            use call = V1.KV.KVClient(node.V1).RangeAsync(request, headers, deadlineIn (defaultArg within testTimeout))
 
             try
                 let! reply = call.ResponseAsync
                 Expect.equal (reply.Kvs[0].Value.ToStringUtf8()) expected "the value"
-                remember (call.GetTrailers())
+                saveToken (call.GetTrailers())
             with :? RpcException as e ->
-                remember e.Trailers
+                saveToken e.Trailers
                 raise e
         }
 
-let globally () = V1.RangeRequest(Consistency = V1.Consistency.Global)
+let globalRead () = V1.RangeRequest(Consistency = V1.Consistency.Global)
 
 /// A watch of all keys through etcd's API.
 type Watcher(node: Node) =
-    let call = Etcd.Watch.WatchClient(node.Etcd).Watch(patiently ())
+    let call = Etcd.Watch.WatchClient(node.Etcd).Watch(withTestTimeout ())
 
     member _.Next() =
         task {
@@ -65,27 +65,27 @@ type Watcher(node: Node) =
             return call.ResponseStream.Current
         }
 
-    member watcher.Ask(request: Etcd.WatchRequest) =
+    member watcher.Send(request: Etcd.WatchRequest) =
         task {
             do! call.RequestStream.WriteAsync request
             return! watcher.Next()
         }
 
     /// Expects exactly these events next, each as "a=1", and no other message.
-    member watcher.Sees(expected: string list) : Task =
+    member watcher.ExpectEvents(expected: string list) : Task =
         task {
-            let seen = ResizeArray()
+            let events = ResizeArray()
 
-            while seen.Count < expected.Length do
+            while events.Count < expected.Length do
                 let! message = watcher.Next()
                 Expect.isNonEmpty message.Events $"events in {message}"
-                seen.AddRange [ for event in message.Events -> $"{event.Kv.Key.ToStringUtf8()}={event.Kv.Value.ToStringUtf8()}" ]
+                events.AddRange [ for event in message.Events -> $"{event.Kv.Key.ToStringUtf8()}={event.Kv.Value.ToStringUtf8()}" ]
 
-            Expect.sequenceEqual seen expected "events"
+            Expect.sequenceEqual events expected "events"
         }
 
     /// Expects the end of the watch next, and returns the compact revision.
-    member watcher.IsCompacted() =
+    member watcher.ExpectCompacted() =
         task {
             let! message = watcher.Next()
             Expect.isGreaterThan message.CompactRevision 0L $"the compact revision in {message}"
@@ -100,7 +100,7 @@ let watch (node: Node) (revision: int64) =
     task {
         let watcher = new Watcher(node)
         let request = Etcd.WatchCreateRequest(Key = bytes "\000", RangeEnd = bytes "\000", StartRevision = revision)
-        let! created = watcher.Ask(Etcd.WatchRequest(CreateRequest = request))
+        let! created = watcher.Send(Etcd.WatchRequest(CreateRequest = request))
         Expect.isFalse created.Canceled (string created)
         return watcher
     }

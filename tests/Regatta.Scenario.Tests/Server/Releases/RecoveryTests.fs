@@ -12,7 +12,7 @@ let private inCanary, elsewhere = "a=2 kill/x=on", "a=1 kill/x=on"
 /// A site with a hotfix, a release in its first ring, an unreleased key, and a backup of all that.
 let private midRelease (fleet: Fleet) =
     task {
-        let! node = staged fleet
+        let! node = startStaged fleet
         do! node.Release("a", "2")
         do! node.Hotfix("kill/x", "on")
         do! node.Draft("later", "1")
@@ -23,43 +23,43 @@ let private midRelease (fleet: Fleet) =
 let private restore (fleet: Fleet) (node: Node) (options: string) =
     succeeds (node.Run $"""backup restore {fleet.Path "backups"} --yes {options}""")
 
-let private settles (node: Node) (canary: string) (world: string) =
-    Task.WhenAll(node.Gets("default@canary", canary), node.Gets("default@world", world))
+let private waitForRings (node: Node) (canary: string) (world: string) =
+    Task.WhenAll(node.WaitForContent("default@canary", canary), node.WaitForContent("default@world", world))
 
-let private phase (node: Node) (expected: ReleasePhase) =
+let private expectPhase (node: Node) (expected: ReleasePhase) =
     task {
         let! status = node.Status()
         Expect.equal status.Phase expected "the phase"
     }
 
-let private waitsForPerson (node: Node) =
+let private expectAwaitsOperator (node: Node) =
     task {
-        do! settles node inCanary elsewhere
-        do! node.Has("default@draft", inCanary + " later=1")
-        do! phase node ReleasePhase.Interrupted
-        do! refused "was interrupted" (node.Promote())
+        do! waitForRings node inCanary elsewhere
+        do! node.ExpectContent("default@draft", inCanary + " later=1")
+        do! expectPhase node ReleasePhase.Interrupted
+        do! expectRefused "was interrupted" (node.Promote())
         do! node.Resume()
-        do! rings node inCanary elsewhere
+        do! expectRings node inCanary elsewhere
         do! node.Complete()
-        do! rings node inCanary inCanary
+        do! expectRings node inCanary inCanary
     }
 
 /// A follower site that has all tables of `midRelease`.
 let private successor (fleet: Fleet) (leader: Node) =
     task {
         let! next = fleet.Follower(leader, named "eu")
-        do! settles next inCanary elsewhere
-        do! next.Gets("default@draft", inCanary + " later=1")
+        do! waitForRings next inCanary elsewhere
+        do! next.WaitForContent("default@draft", inCanary + " later=1")
         return next
     }
 
 let private newSite =
-    drill "a restore at a new site rebuilds the rings, and the release waits for a person" (fun fleet ->
+    onRealNodes "a restore at a new site rebuilds the rings, and the release waits for a person" (fun fleet ->
         task {
             let! _ = midRelease fleet
             let! rebuilt = fleet.Leader(named "lab")
             do! restore fleet rebuilt "--replace"
-            do! waitsForPerson rebuilt
+            do! expectAwaitsOperator rebuilt
         })
 
 let private sameSite =
@@ -68,11 +68,11 @@ let private sameSite =
             let! node = midRelease fleet
             let! follower = successor fleet node
             do! node.Complete()
-            do! follower.Gets("default", inCanary)
+            do! follower.WaitForContent("default", inCanary)
             do! restore fleet node "--replace"
-            do! follower.Gets("default", elsewhere)
-            do! waitsForPerson node
-            do! follower.Gets("default", inCanary)
+            do! follower.WaitForContent("default", elsewhere)
+            do! expectAwaitsOperator node
+            do! follower.WaitForContent("default", inCanary)
         })
 
 let private aborted =
@@ -81,8 +81,8 @@ let private aborted =
             let! node = midRelease fleet
             do! node.Abort()
             do! restore fleet node "--replace"
-            do! refused "no release in progress" (node.Resume())
-            do! settles node elsewhere elsewhere
+            do! expectRefused "no release in progress" (node.Resume())
+            do! waitForRings node elsewhere elsewhere
         })
 
 let private renamed =
@@ -96,9 +96,9 @@ let private renamed =
 
                 do! eventually $"{name} accepts writes" (fun put -> put.Code = 0) (fun () -> node.Run $"kv put z 1 --table {name}")
 
-                do! node.Has(name, content + " z=1")
+                do! node.ExpectContent(name, content + " z=1")
 
-            do! phase node ReleasePhase.Baking
+            do! expectPhase node ReleasePhase.Baking
         })
 
 let private oldDraft =
@@ -109,7 +109,7 @@ let private oldDraft =
             do! node.Hotfix("kill/x", "urgent")
             do! restore fleet node "--replace --tables default@draft"
             do! node.Lift "kill/x"
-            do! refused "lost the hotfix of 'kill/x'" (node.StartRelease())
+            do! expectRefused "lost the hotfix of 'kill/x'" (node.StartRelease())
             do! node.Release("kill/x", "urgent")
 
             // The same if there was no draft at the time of the hotfix.
@@ -120,36 +120,36 @@ let private oldDraft =
             do! restore fleet rebuilt "--tables default@draft"
             do! rebuilt.Lift "kill/x"
             do! rebuilt.Draft("a", "3")
-            do! refused "lost the hotfix of 'kill/x'" (rebuilt.StartRelease())
+            do! expectRefused "lost the hotfix of 'kill/x'" (rebuilt.StartRelease())
             do! rebuilt.Release("kill/x", "urgent")
         })
 
 let private promotion (name: string) (isForced: bool) =
     simulated $"a {name} promotion keeps the release, which waits for a person" (fun fleet ->
         task {
-            let! former = midRelease fleet
-            let! next = successor fleet former
-            if isForced then do! former.Stop()
+            let! formerLeader = midRelease fleet
+            let! next = successor fleet formerLeader
+            if isForced then do! formerLeader.Stop()
             do! succeeds (next.Run(if isForced then "site promote --force --yes" else "site promote"))
-            do! waitsForPerson next
-            if isForced then do! former.Start()
-            do! settles former inCanary inCanary
+            do! expectAwaitsOperator next
+            if isForced then do! formerLeader.Start()
+            do! waitForRings formerLeader inCanary inCanary
         })
 
 let private lostSteps =
     simulated "a former leader site gives up the steps that a forced promotion has lost" (fun fleet ->
         task {
-            let! former = midRelease fleet
-            let! next = successor fleet former
-            former.Link.Close()
-            do! former.Complete()
-            do! former.Release("a", "lost")
-            do! former.Stop()
+            let! formerLeader = midRelease fleet
+            let! next = successor fleet formerLeader
+            formerLeader.Link.Close()
+            do! formerLeader.Complete()
+            do! formerLeader.Release("a", "lost")
+            do! formerLeader.Stop()
             do! succeeds (next.Run "site promote --force --yes")
-            do! former.Start()
-            do! settles former inCanary elsewhere
+            do! formerLeader.Start()
+            do! waitForRings formerLeader inCanary elsewhere
             do! next.Abort()
-            do! former.Gets("default", elsewhere)
+            do! formerLeader.WaitForContent("default", elsewhere)
         })
 
 let tests =

@@ -13,12 +13,12 @@ open Regatta.Scenario.Tests.Releases.StepTests
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private turnsOff = "would turn off its staged releases"
+let private turnsOffMessage = "would turn off its staged releases"
 
 let private run (node: Node) = runAll node.Run
 
 /// Expects that a restore and its dry run fail without a change.
-let private refuses (node: Node) (text: string) (arguments: string) =
+let private expectRestoreRefused (node: Node) (text: string) (arguments: string) =
     task {
         for flag in [ "--dry-run"; "--yes" ] do
             let! outcome = node.Run $"backup restore {arguments} --replace {flag}"
@@ -26,37 +26,37 @@ let private refuses (node: Node) (text: string) (arguments: string) =
             Expect.stringContains outcome.Errors text flag
     }
 
-let private isStaged (node: Node) = refused "uses staged releases" (node.Put("a", "direct"))
+let private expectStaged (node: Node) = expectRefused "uses staged releases" (node.Put("a", "direct"))
 
 let private beforeInit =
     simulated "a backup from before init changes no table, and both ways in the error work" (fun fleet ->
         task {
-            let place = fleet.Path "backups"
+            let location = fleet.Path "backups"
             let! node = fleet.Leader(named "lab")
-            do! run node [ "table create app"; "kv put a 0"; $"backup create {place}"; "kv put a 1"; "kv put b 1 -t app" ]
+            do! run node [ "table create app"; "kv put a 0"; $"backup create {location}"; "kv put a 1"; "kv put b 1 -t app" ]
             do! node.Init(twoRings ())
-            do! refuses node turnsOff place
-            do! refuses node turnsOff $"{place} --tables default"
-            do! refuses node turnsOff $"{place} --tables app --as default"
-            do! node.Has("app", "b=1")
-            do! isStaged node
+            do! expectRestoreRefused node turnsOffMessage location
+            do! expectRestoreRefused node turnsOffMessage $"{location} --tables default"
+            do! expectRestoreRefused node turnsOffMessage $"{location} --tables app --as default"
+            do! node.ExpectContent("app", "b=1")
+            do! expectStaged node
 
-            do! run node [ $"backup restore {place} --tables default --as old" ]
+            do! run node [ $"backup restore {location} --tables default --as old" ]
             let! revert = node.Run "table revert default --like old --yes"
             Expect.stringContains revert.Errors "uses staged releases" "a revert of the table itself"
             do! run node [ "table revert default@draft --like old --yes"; "release start default --yes" ]
-            do! rings node "a=0" "a=1"
+            do! expectRings node "a=0" "a=1"
 
             do! node.Abort()
-            do! run node [ "release remove default --discard-draft --yes"; $"backup restore {place} --replace --yes"; "kv put b 2" ]
-            do! node.Has("default", "a=0 b=2")
+            do! run node [ "release remove default --discard-draft --yes"; $"backup restore {location} --replace --yes"; "kv put b 2" ]
+            do! node.ExpectContent("default", "a=0 b=2")
         })
 
 let private restoreAsGoRegatta (node: Node) : Task =
     task {
         let client = Maintenance.Maintenance.MaintenanceClient node.V1
-        use backup = client.Backup(Maintenance.BackupRequest(Table = bytes "default"), patiently ())
-        use restore = client.Restore(patiently ())
+        use backup = client.Backup(Maintenance.BackupRequest(Table = bytes "default"), withTestTimeout ())
+        use restore = client.Restore(withTestTimeout ())
         do! restore.RequestStream.WriteAsync(Maintenance.RestoreMessage(Info = Maintenance.RestoreInfo(Table = bytes "default")))
 
         while! backup.ResponseStream.MoveNext() do
@@ -69,46 +69,46 @@ let private restoreAsGoRegatta (node: Node) : Task =
 let private otherSources =
     simulated "a draft, a ring, another staged table and a backup of Go Regatta cannot replace a staged table" (fun fleet ->
         task {
-            let place = fleet.Path "backups"
-            let! node = staged fleet
+            let location = fleet.Path "backups"
+            let! node = startStaged fleet
             do! run node [ "table create other" ]
-            let! _ = node.Releases.InitAsync(V1Ext.InitReleasesRequest(Table = "other", Plan = twoRings ()), patiently ())
+            let! _ = node.Releases.InitAsync(V1Ext.InitReleasesRequest(Table = "other", Plan = twoRings ()), withTestTimeout ())
 
             for table in [ "default@draft"; "default@canary"; "other" ] do
-                do! run node [ $"backup create {place} --tables {table}" ]
-                do! refuses node turnsOff $"{place} --tables {table} --as default"
+                do! run node [ $"backup create {location} --tables {table}" ]
+                do! expectRestoreRefused node turnsOffMessage $"{location} --tables {table} --as default"
 
-            do! refused turnsOff (restoreAsGoRegatta node)
-            do! isStaged node
+            do! expectRefused turnsOffMessage (restoreAsGoRegatta node)
+            do! expectStaged node
         })
 
 let private olderDecision =
     simulated "a backup of a staged table is refused if it lacks a hotfix or has another plan" (fun fleet ->
         task {
-            let place = fleet.Path "backups"
-            let! node = staged fleet
+            let location = fleet.Path "backups"
+            let! node = startStaged fleet
             do! node.Hotfix("kill/x", "on")
             do! node.Hotfix("kill/y", "off")
-            do! run node [ $"backup create {place}" ]
+            do! run node [ $"backup create {location}" ]
             do! node.Release("a", "2")
-            do! run node [ $"backup restore {place} --replace --dry-run" ]
+            do! run node [ $"backup restore {location} --replace --dry-run" ]
             do! node.Abort()
 
             do! node.Hotfix("kill/y", "on")
-            do! refuses node "would undo the hotfix of 'kill/y';" place
+            do! expectRestoreRefused node "would undo the hotfix of 'kill/y';" location
             do! node.Init(planOf [ "canary", [ "lab"; "edge" ]; "world", [] ])
-            do! refuses node "would replace its release plan and undo" place
-            do! node.Has("default", "a=1 kill/x=on kill/y=on")
+            do! expectRestoreRefused node "would replace its release plan and undo" location
+            do! node.ExpectContent("default", "a=1 kill/x=on kill/y=on")
 
-            do! run node [ "release remove default --discard-draft --yes"; $"backup restore {place} --replace --yes" ]
-            do! node.Gets("default", "a=1 kill/x=on kill/y=off")
-            do! isStaged node
+            do! run node [ "release remove default --discard-draft --yes"; $"backup restore {location} --replace --yes" ]
+            do! node.WaitForContent("default", "a=1 kill/x=on kill/y=off")
+            do! expectStaged node
         })
 
 /// Restores a copy of the table, and takes a step when the node asks for the first file. Returns the restore's error.
-let private interrupted (node: Node) (step: unit -> Task) =
+let private restoreInterruptedBy (node: Node) (step: unit -> Task) =
     task {
-        use client = newClient (Patient.options $"127.0.0.1:{node.Ports.Clients}")
+        use client = newClient (LongTimeouts.options $"127.0.0.1:{node.Ports.Clients}")
         use! copy = client.Backups.CopyAsync("default", CancellationToken.None)
         let once = lazy (step ())
 
@@ -140,13 +140,13 @@ let private races =
                     return init.Value.IsCompleted || put.Errors.Contains "uses staged releases"
                 }
 
-            let! error = interrupted node (fun () -> until "the plan is committed" hasPlan)
-            Expect.stringContains error turnsOff "during init"
+            let! error = restoreInterruptedBy node (fun () -> until "the plan is committed" hasPlan)
+            Expect.stringContains error turnsOffMessage "during init"
             do! init.Value
 
-            let! error = interrupted node (fun () -> node.Hotfix("kill/x", "on"))
+            let! error = restoreInterruptedBy node (fun () -> node.Hotfix("kill/x", "on"))
             Expect.stringContains error "cancelled by a concurrent operation" "during a hotfix"
-            do! node.Has("default", "a=1 kill/x=on")
+            do! node.ExpectContent("default", "a=1 kill/x=on")
         })
 
 let tests = testList "restore onto a staged table" [ beforeInit; otherSources; olderDecision; races ]

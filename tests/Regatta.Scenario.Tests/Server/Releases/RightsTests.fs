@@ -21,26 +21,30 @@ type User(node: Node, token: string) =
 
     let releases = V1Ext.Releases.ReleasesClient invoker
 
-    member _.Init(plan: ReleasePlan) = releases.InitAsync(InitReleasesRequest(Table = "default", Plan = plan), patiently ()).ResponseAsync
-    member _.Remove() = releases.RemoveAsync(RemoveReleasesRequest(Table = "default", DiscardDraft = true), patiently ()).ResponseAsync
-    member _.Status() = releases.StatusAsync(ReleaseStatusRequest(Table = "default"), patiently ()).ResponseAsync
-    member _.Diff() = releases.DiffAsync(ReleaseDiffRequest(Table = "default"), patiently ()).ResponseAsync
-    member _.Abort() = releases.AbortAsync(ReleaseStepRequest(Table = "default"), patiently ()).ResponseAsync
+    member _.Init(plan: ReleasePlan) =
+        releases.InitAsync(InitReleasesRequest(Table = "default", Plan = plan), withTestTimeout ()).ResponseAsync
+
+    member _.Remove() =
+        releases.RemoveAsync(RemoveReleasesRequest(Table = "default", DiscardDraft = true), withTestTimeout ()).ResponseAsync
+
+    member _.Status() = releases.StatusAsync(ReleaseStatusRequest(Table = "default"), withTestTimeout ()).ResponseAsync
+    member _.Diff() = releases.DiffAsync(ReleaseDiffRequest(Table = "default"), withTestTimeout ()).ResponseAsync
+    member _.Abort() = releases.AbortAsync(ReleaseStepRequest(Table = "default"), withTestTimeout ()).ResponseAsync
 
     member _.Start(overrides: bool) =
-        releases.StartAsync(StartReleaseRequest(Table = "default", OverrideGuards = overrides), patiently ()).ResponseAsync
+        releases.StartAsync(StartReleaseRequest(Table = "default", OverrideGuards = overrides), withTestTimeout ()).ResponseAsync
 
     member _.Hotfix(key: string, value: string) =
         let request = HotfixRequest(Table = "default")
         request.Keys.Add(Hotfix(Key = bytes key, Value = bytes value))
-        releases.HotfixAsync(request, patiently ()).ResponseAsync
+        releases.HotfixAsync(request, withTestTimeout ()).ResponseAsync
 
     member _.Draft(key: string, value: string) : Task =
         let request = V1.PutRequest(Table = bytes "default@draft", Key = bytes key, Value = bytes value)
-        V1.KV.KVClient(invoker).PutAsync(request, patiently ()).ResponseAsync
+        V1.KV.KVClient(invoker).PutAsync(request, withTestTimeout ()).ResponseAsync
 
     member _.Read(table: string) : Task =
-        V1.KV.KVClient(invoker).RangeAsync(V1.RangeRequest(Table = bytes table, Key = bytes "a"), patiently ()).ResponseAsync
+        V1.KV.KVClient(invoker).RangeAsync(V1.RangeRequest(Table = bytes table, Key = bytes "a"), withTestTimeout ()).ResponseAsync
 
 /// Stages a table with a schema and a check, adds rules, and returns the users of a follower site by name.
 let private users (fleet: Fleet) =
@@ -53,17 +57,17 @@ let private users (fleet: Fleet) =
         do! succeeds (leader.Run $"access grant root * admin --token={root}")
         let tokens = ResizeArray [ "root", root ]
 
-        for who, rule in
+        for identity, rule in
             [ "app", "default read,reject"
               "editor", "default@draft read,write"
               "deploy", "default release"
               "oncall", "default read,hotfix --prefix kill/mine" ] do
-            let! token = output (leader.Run $"access token create {who} -o simple --token={root}")
-            do! succeeds (leader.Run $"access grant {who} {rule} --token={root}")
-            tokens.Add((who, token))
+            let! token = output (leader.Run $"access token create {identity} -o simple --token={root}")
+            do! succeeds (leader.Run $"access grant {identity} {rule} --token={root}")
+            tokens.Add((identity, token))
 
         let! follower = fleet.Follower(leader, [ "--audit.file"; fleet.Path "follower.log" ])
-        return Map [ for who, token in tokens -> who, User(follower, token) ]
+        return Map [ for identity, token in tokens -> identity, User(follower, token) ]
     }
 
 let private separate =
@@ -73,17 +77,17 @@ let private separate =
             do! user["app"].Read "default@canary"
             do! user["app"].Read "default@draft"
             do! user["editor"].Draft("a", "1")
-            do! refused "may not read" (user["editor"].Read "default@canary")
-            do! refused "may not read" (user["editor"].Status())
-            do! refused "may not write" (user["deploy"].Draft("a", "2"))
-            do! refused "may not administer" (user["deploy"].Init(twoRings ()))
-            do! refused "may not administer" (user["deploy"].Remove())
-            do! refused "may not hotfix" (user["deploy"].Hotfix("kill/mine", "1"))
-            do! refused "may not hotfix" (user["oncall"].Hotfix("kill/other", "1"))
+            do! expectRefused "may not read" (user["editor"].Read "default@canary")
+            do! expectRefused "may not read" (user["editor"].Status())
+            do! expectRefused "may not write" (user["deploy"].Draft("a", "2"))
+            do! expectRefused "may not administer" (user["deploy"].Init(twoRings ()))
+            do! expectRefused "may not administer" (user["deploy"].Remove())
+            do! expectRefused "may not hotfix" (user["deploy"].Hotfix("kill/mine", "1"))
+            do! expectRefused "may not hotfix" (user["oncall"].Hotfix("kill/other", "1"))
 
-            for who in [ "app"; "editor"; "oncall" ] do
-                do! refused "may not release changes to table 'default'" (user[who].Start false)
-                do! refused "may not release" (user[who].Abort())
+            for identity in [ "app"; "editor"; "oncall" ] do
+                do! expectRefused "may not release changes to table 'default'" (user[identity].Start false)
+                do! expectRefused "may not release" (user[identity].Abort())
 
             let! _ = user["deploy"].Start false
             let! status = user["oncall"].Hotfix("kill/mine", "1")
@@ -100,11 +104,11 @@ let private secrets =
         task {
             let! user = users fleet
             let! _ = user["root"].Hotfix("kill/other", "\"secret\"")
-            do! refused "at /secret" (user["oncall"].Hotfix("kill/mine", """{"secret": 1}"""))
+            do! expectRefused "at /secret" (user["oncall"].Hotfix("kill/mine", """{"secret": 1}"""))
             do! user["editor"].Draft("kill/bad", """{"secret": 1}""")
-            do! refused "at /secret" (user["root"].Start false)
-            do! refused "details require the right to read" (user["deploy"].Start false)
-            do! refused "may not read" (user["deploy"].Diff())
+            do! expectRefused "at /secret" (user["root"].Start false)
+            do! expectRefused "details require the right to read" (user["deploy"].Start false)
+            do! expectRefused "may not read" (user["deploy"].Diff())
             let! diff = user["app"].Diff()
             Expect.equal (diff.Changes.Count, diff.Violations.Count) (1, 1) "the refused hotfix is not in the draft"
             let! started = user["deploy"].Start true

@@ -13,7 +13,7 @@ let private rollBack (node: Node) (options: string) = node.Run $"release rollbac
 let private twice =
     simulated "a rollback replaces a release in progress, and no repetition or restore brings the bad release back" (fun fleet ->
         task {
-            let! node = StepTests.staged fleet
+            let! node = StepTests.startStaged fleet
 
             for value in [ "2"; "bad" ] do
                 do! node.Release("a", value)
@@ -23,42 +23,42 @@ let private twice =
             let backups = fleet.Path "backups"
             do! succeeds (node.Run $"backup create {backups}")
             do! node.Release("b", "1")
-            do! rollBack node "-m outage" |> exits 0 "this aborts release"
+            do! rollBack node "-m outage" |> expectExit 0 "this aborts release"
             do! node.Pause()
-            do! StepTests.rings node "a=2" "a=bad"
-            do! refused "is a rollback" (node.Abort())
+            do! StepTests.expectRings node "a=2" "a=bad"
+            do! expectRefused "is a rollback" (node.Abort())
             do! succeeds (rollBack node "--now")
-            do! StepTests.rings node "a=2" "a=2"
-            do! node |> statusSays "default is complete"
-            do! rollBack node "--now" |> exits 0 "nothing to roll back"
-            do! rollBack node $"--to {bad.Stable}" |> exits 1 "was itself rolled back"
-            do! node.Run $"backup restore {backups} --replace --yes" |> exits 1 $"would bring back release {bad.Stable}"
-            do! StepTests.rings node "a=2" "a=2"
-            do! refused "was rolled back: outage" (node.StartRelease())
+            do! StepTests.expectRings node "a=2" "a=2"
+            do! node |> waitForStatus "default is complete"
+            do! rollBack node "--now" |> expectExit 0 "nothing to roll back"
+            do! rollBack node $"--to {bad.Stable}" |> expectExit 1 "was itself rolled back"
+            do! node.Run $"backup restore {backups} --replace --yes" |> expectExit 1 $"would bring back release {bad.Stable}"
+            do! StepTests.expectRings node "a=2" "a=2"
+            do! expectRefused "was rolled back: outage" (node.StartRelease())
         })
 
 /// The canary runs `sync` with this hook, and has accepted pay=bad, which is now in all rings. Then the file `later` appears.
 let private afterBadRelease name (hook: string) (body: Node -> Task<unit>) =
-    drill name (fun fleet ->
+    onRealNodes name (fun fleet ->
         task {
             Needs.unix "regatta sync"
             let! node = labWith fleet "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world, approve: true }]"
             use _app = sync fleet node hook []
             do! node.Release("pay", "bad")
-            do! node |> statusSays "1 accepted"
+            do! node |> waitForStatus "1 accepted"
             do! succeeds (node.Run "release approve default")
             do! node.Promote()
-            do! node |> statusSays "default is complete"
+            do! node |> waitForStatus "default is complete"
             File.WriteAllText(fleet.Path "later", "")
             do! succeeds (rollBack node "")
             do! body node
-            do! node |> statusSays "default is complete"
-            do! StepTests.rings node "pay=100" "pay=100"
+            do! node |> waitForStatus "default is complete"
+            do! StepTests.expectRings node "pay=100" "pay=100"
         })
 
 let private serviceDown =
     afterBadRelease "a service that is down neither holds nor undoes a rollback" "test ! -e later" (fun node ->
-        task { do! node.Gets("default@world", "pay=100") })
+        task { do! node.WaitForContent("default@world", "pay=100") })
 
 let private held =
     afterBadRelease
@@ -66,8 +66,8 @@ let private held =
         "test ! -e later || grep -q bad app/pay"
         (fun node ->
             task {
-                do! node |> statusSays "is held in ring canary.*1 rejected.*rollback default --now"
-                do! StepTests.rings node "pay=100" "pay=bad"
+                do! node |> waitForStatus "is held in ring canary.*1 rejected.*rollback default --now"
+                do! StepTests.expectRings node "pay=100" "pay=bad"
                 do! succeeds (rollBack node "--now")
             })
 
@@ -79,13 +79,13 @@ let private killSwitch =
 
             let commit = [ "kill", "off"; "pay", "200" ]
             do! node.Hotfix("kill", "on")
-            do! job fleet node commit |> exits 0 "leaving out 'kill'"
-            do! job fleet node commit |> exits 0 "(?s)the hotfix of kill stays.*nothing to release"
-            do! node.Run "release hotfix default pay --lift" |> exits 1 "has no hotfix, so nothing was lifted"
+            do! runCiJob fleet node commit |> expectExit 0 "leaving out 'kill'"
+            do! runCiJob fleet node commit |> expectExit 0 "(?s)the hotfix of kill stays.*nothing to release"
+            do! node.Run "release hotfix default pay --lift" |> expectExit 1 "has no hotfix, so nothing was lifted"
             do! succeeds (node.Run "release hotfix default kill --lift")
-            do! node.Has("default", "kill=on pay=200")
-            do! succeeds (job fleet node commit)
-            do! node.Has("default", "kill=off pay=200")
+            do! node.ExpectContent("default", "kill=on pay=200")
+            do! succeeds (runCiJob fleet node commit)
+            do! node.ExpectContent("default", "kill=off pay=200")
         })
 
 let tests = testList "rollback" [ twice; serviceDown; held; killSwitch ] |> Tier.medium

@@ -8,10 +8,11 @@ open Regatta.Protocol.V1Ext
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let rings (node: Node) (canary: string) (world: string) = Task.WhenAll(node.Has("default@canary", canary), node.Has("default@world", world))
+let expectRings (node: Node) (canary: string) (world: string) =
+    Task.WhenAll(node.ExpectContent("default@canary", canary), node.ExpectContent("default@world", world))
 
 /// The site `lab`, whose table was staged with the content a=1.
-let staged (fleet: Fleet) =
+let startStaged (fleet: Fleet) =
     task {
         let! node = fleet.Leader(named "lab")
         let! _ = node.Put("a", "1")
@@ -20,53 +21,53 @@ let staged (fleet: Fleet) =
     }
 
 let private rollback (node: Node) (release: int64) : Task =
-    node.Releases.RollbackAsync(RollbackRequest(Table = "default", To = release), patiently ()).ResponseAsync
+    node.Releases.RollbackAsync(RollbackRequest(Table = "default", To = release), withTestTimeout ()).ResponseAsync
 
 let private remove (node: Node) (discards: bool) : Task =
-    node.Releases.RemoveAsync(RemoveReleasesRequest(Table = "default", DiscardDraft = discards), patiently ()).ResponseAsync
+    node.Releases.RemoveAsync(RemoveReleasesRequest(Table = "default", DiscardDraft = discards), withTestTimeout ()).ResponseAsync
 
 let private ringByRing =
-    drill "a release reaches one ring at a time, and an abort takes it back at every site" (fun fleet ->
+    onRealNodes "a release reaches one ring at a time, and an abort takes it back at every site" (fun fleet ->
         task {
-            let! node = staged fleet
+            let! node = startStaged fleet
             let! follower = fleet.Follower node
-            do! refused "write to 'default@draft'" (follower.Put("a", "2"))
-            do! refused "nothing to release" (node.StartRelease())
+            do! expectRefused "write to 'default@draft'" (follower.Put("a", "2"))
+            do! expectRefused "nothing to release" (node.StartRelease())
             do! follower.Draft("b", "new")
-            do! rings node "a=1" "a=1"
+            do! expectRings node "a=1" "a=1"
             do! node.Release("a", "2")
-            do! rings node "a=2 b=new" "a=1"
-            do! refused "still in progress" (node.StartRelease())
+            do! expectRings node "a=2 b=new" "a=1"
+            do! expectRefused "still in progress" (node.StartRelease())
             do! node.Promote()
-            do! follower.Gets("default@world", "a=2 b=new")
+            do! follower.WaitForContent("default@world", "a=2 b=new")
             do! node.Abort()
-            do! rings node "a=1" "a=1"
-            do! follower.Gets("default@world", "a=1")
-            do! refused "no release in progress" (node.Promote())
+            do! expectRings node "a=1" "a=1"
+            do! follower.WaitForContent("default@world", "a=1")
+            do! expectRefused "no release in progress" (node.Promote())
         })
 
 let private hotfixes =
     simulated "a hotfix survives later steps, aborts and rollbacks, until it is lifted and a release changes its key" (fun fleet ->
         task {
-            let! node = staged fleet
+            let! node = startStaged fleet
             let! first = node.Status()
             do! node.Draft("kill/x", "released")
             do! node.Release("a", "2")
             do! node.Hotfix("kill/x", "on")
-            do! rings node "a=2 kill/x=on" "a=1 kill/x=on"
+            do! expectRings node "a=2 kill/x=on" "a=1 kill/x=on"
             do! node.Complete()
             do! node.Release("a", "3")
             do! node.Complete()
-            do! rings node "a=3 kill/x=on" "a=3 kill/x=on"
+            do! expectRings node "a=3 kill/x=on" "a=3 kill/x=on"
             do! rollback node first.Stable
             do! node.Complete()
             do! node.Lift "kill/x"
             do! node.Draft("a", "4")
             do! node.Release("kill/x", "off")
-            do! rings node "a=4 kill/x=off" "a=1 kill/x=on"
+            do! expectRings node "a=4 kill/x=off" "a=1 kill/x=on"
             do! node.Abort()
-            do! rings node "a=1 kill/x=on" "a=1 kill/x=on"
-            do! node.Insist()
+            do! expectRings node "a=1 kill/x=on" "a=1 kill/x=on"
+            do! node.ForceStartRelease()
             do! node.Complete()
             let! status = node.Status()
             Expect.isEmpty status.Hotfixes "hotfixes"
@@ -75,7 +76,7 @@ let private hotfixes =
 let private tenReleases =
     simulated "the last ten releases can be rolled back to, even after a restart" (fun fleet ->
         task {
-            let! node = staged fleet
+            let! node = startStaged fleet
             let! first = node.Status()
 
             for value in 2..12 do
@@ -85,17 +86,17 @@ let private tenReleases =
             do! node.Stop()
             do! node.Start()
             let! status = node.Status()
-            do! refused "choose one of" (rollback node first.Stable)
+            do! expectRefused "choose one of" (rollback node first.Stable)
             do! rollback node status.Releases[0].Id
-            do! rings node "a=3" "a=12"
+            do! expectRings node "a=3" "a=12"
         })
 
 let private undo =
     simulated "a plan can be replaced, removed and set up again" (fun fleet ->
         task {
-            let! node = staged fleet
+            let! node = startStaged fleet
             do! node.Release("a", "2")
-            do! refused "still in progress" (remove node true)
+            do! expectRefused "still in progress" (remove node true)
 
             for table in [ "default"; "default@draft"; "default@world" ] do
                 let! deletion = node.Run $"table delete {table} --yes"
@@ -105,21 +106,21 @@ let private undo =
 
             do! node.Complete()
             do! node.Init(planOf [ "early", [ "lab" ]; "world", [] ])
-            do! node.Has("default@early", "a=2")
+            do! node.ExpectContent("default@early", "a=2")
             do! node.Draft("a", "3")
-            do! refused "unreleased changes" (remove node false)
+            do! expectRefused "unreleased changes" (remove node false)
             do! remove node true
             let! tables = output (node.Run "table list")
             Expect.isFalse (tables.Contains '@') tables
             let! _ = node.Put("b", "1")
             do! node.Init(twoRings ())
-            do! rings node "a=2 b=1" "a=2 b=1"
+            do! expectRings node "a=2 b=1" "a=2 b=1"
         })
 
 let private repeated =
     simulated "init with an unchanged plan commits nothing" (fun fleet ->
         task {
-            let! node = staged fleet
+            let! node = startStaged fleet
             do! node.Init(twoRings ())
             let! status = node.Status()
             Expect.hasLength status.Log 1 "events"
@@ -130,9 +131,9 @@ let private leases =
         task {
             let! node = fleet.Leader(named "lab")
             let etcd = Etcd.Lease.LeaseClient node.Etcd
-            let! lease = etcd.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), patiently ())
-            do! refused "has leases" (node.Init(twoRings ()))
-            let! _ = etcd.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), patiently ())
+            let! lease = etcd.LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 3600L), withTestTimeout ())
+            do! expectRefused "has leases" (node.Init(twoRings ()))
+            let! _ = etcd.LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), withTestTimeout ())
             do! node.Init(twoRings ())
 
             for table, reason in [ "default", "uses staged releases"; "default@draft", "a draft cannot have leases" ] do
@@ -153,13 +154,13 @@ let private busy =
                         last[writer] <- last[writer] + 1
                 }
 
-            let writers = Task.WhenAll [ for writer in 0..7 -> refused "uses staged releases" (write writer) ]
+            let writers = Task.WhenAll [ for writer in 0..7 -> expectRefused "uses staged releases" (write writer) ]
             do! until "all writers run" (fun () -> Task.FromResult(Array.min last > 0))
             do! node.Init(twoRings ())
             let! _ = writers
             let content = String.concat " " (last |> Seq.mapi (sprintf "%d=%d"))
-            do! rings node content content
-            do! node.Has("default@draft", content)
+            do! expectRings node content content
+            do! node.ExpectContent("default@draft", content)
         })
 
 let tests =

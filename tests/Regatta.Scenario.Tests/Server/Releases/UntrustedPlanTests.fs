@@ -13,8 +13,9 @@ open Regatta.Testing.Sites
 let private mismatches (schema: string) (values: string list) =
     let changes = [| for index, value in List.indexed values -> ValueChange(Key = bytes $"kill/{index}", After = bytes value) |]
 
-    SchemaGuard(SchemaProcess(32L <<< 20)).MismatchesAsync(PlanRuleTests.withSchema schema, changes, CancellationToken.None)
-    |> GuardRules.LimitedAsync
+    SchemaGuard(ChildProcessSchemaEvaluator(32L <<< 20))
+        .FindMismatchesAsync(PlanRuleTests.withSchema schema, changes, CancellationToken.None)
+    |> ReleaseGuardChecks.TruncateListAsync
 
 let private zeros (count: int) = "[" + String.replicate count "0," + "0]"
 let private quoted (count: int) = "\"" + String.replicate count "a" + "\""
@@ -28,21 +29,21 @@ let private costly =
       "a pattern that overflows the stack", nestedClasses, "1", "the schema for 'kill/' is not valid: checking it takes too long" ]
     |> List.map (fun (name, schema, value, expected) ->
         testTask $"{name} ends only the child process, and is a violation" {
-            let! found = mismatches schema [ "1"; value; "1" ]
-            Expect.isNonEmpty found "violations"
-            Expect.stringContains (Array.head found) expected "the violation"
+            let! actual = mismatches schema [ "1"; value; "1" ]
+            Expect.isNonEmpty actual "violations"
+            Expect.stringContains (Array.head actual) expected "the violation"
         })
 
 let private many =
     testTask "the child process answers more values than fit in its pipes, in order" {
         let values = List.replicate 90_000 "1" @ [ """{"ä\n\r": 1}""" ] @ List.replicate 9_000 "oops"
-        let! found = mismatches """{"additionalProperties": false}""" values
-        Expect.stringStarts (Array.item 0 found) "'kill/90000' does not match the schema for 'kill/': at /ä" "the first violation"
-        Expect.stringStarts (Array.item 1 found) "'kill/90001' does not match the schema for 'kill/': it is not valid JSON" "the second"
+        let! actual = mismatches """{"additionalProperties": false}""" values
+        Expect.stringStarts (Array.item 0 actual) "'kill/90000' does not match the schema for 'kill/': at /ä" "the first violation"
+        Expect.stringStarts (Array.item 1 actual) "'kill/90001' does not match the schema for 'kill/': it is not valid JSON" "the second"
     }
 
 let private onNode =
-    drill "a node checks plans, drafts and hotfixes against schemas, and calls only allowed hosts" (fun fleet ->
+    onRealNodes "a node checks plans, drafts and hotfixes against schemas, and calls only allowed hosts" (fun fleet ->
         task {
             let! node = fleet.Leader(named "lab" @ [ "--releases.allowed-hosts"; "localhost" ])
 
@@ -51,12 +52,12 @@ let private onNode =
                 plan.Checks.Add(ReleaseCheck(Http = url + "/healthz"))
                 node.Init plan
 
-            do! refused "line 9: the schema for 'kill/' is not valid" (node.Init(PlanRuleTests.withSchema "1"))
-            do! refused "is not in the node's releases.allowed-hosts" (calling node.Rest)
+            do! expectRefused "line 9: the schema for 'kill/' is not valid" (node.Init(PlanRuleTests.withSchema "1"))
+            do! expectRefused "is not in the node's releases.allowed-hosts" (calling node.Rest)
             do! calling (node.Rest.Replace("127.0.0.1", "localhost"))
             do! node.Draft("kill/a", "1e9999999")
-            do! refused "an exponent beyond 999" (node.StartRelease())
-            do! refused "does not match the schema" (node.Hotfix("kill/a", "0.001"))
+            do! expectRefused "an exponent beyond 999" (node.StartRelease())
+            do! expectRefused "does not match the schema" (node.Hotfix("kill/a", "0.001"))
         })
 
 let private hosts =

@@ -54,23 +54,27 @@ type private Receiver() =
     member _.Url = $"http://127.0.0.1:{ports.Base}/hidden-path"
 
     /// 0: it never answers.
-    member _.Answer(code: int) = status <- code
+    member _.RespondWith(code: int) = status <- code
 
     /// The id and type of each request that got this answer.
-    member _.Got(code: int) = requests |> Seq.choose (fun (id, kind, got) -> if got = code then Some(id, kind) else None) |> List.ofSeq
+    member _.RequestsWithStatus(code: int) =
+        requests
+        |> Seq.choose (fun (id, kind, responseCode) -> if responseCode = code then Some(id, kind) else None)
+        |> List.ofSeq
 
     interface IDisposable with
         member _.Dispose() =
             listener.Abort()
             (ports :> IDisposable).Dispose()
 
-let private store (fleet: Fleet) (secrets: string list) = File.WriteAllLines(fleet.Path "default", [ for one in secrets -> "whsec_" + one ])
+let private writeSecrets (fleet: Fleet) (secrets: string list) =
+    File.WriteAllLines(fleet.Path "default", [ for key in secrets -> "whsec_" + key ])
 
 let private options (fleet: Fleet) (site: string) = named site @ [ "--webhook.secrets-dir"; fleet.Path "." ]
 
-let private reports (problem: string) (node: Node) = untilStatus node problem (fun status -> status.Webhook.Problem.Contains problem)
+let private waitForProblem (problem: string) (node: Node) = untilStatus node problem (fun status -> status.Webhook.Problem.Contains problem)
 
-let private drained (node: Node) = untilStatus node "all events are delivered" (fun status -> status.Webhook = WebhookStatus())
+let private waitForDelivery (node: Node) = untilStatus node "all events are delivered" (fun status -> status.Webhook = WebhookStatus())
 
 let private types (kinds: string) = [ for kind in kinds.Split ' ' -> "release." + kind ]
 
@@ -87,10 +91,10 @@ let private format =
         WebhookQueue.Append(decision, entry)
         let data = """{"table":"t","sequence":1,"release":"192","rollback_to":"64","ring":null,"author":null,"message":""}"""
         let body = sprintf """{"type":"release.completed","timestamp":"1970-01-01T00:00:01.234Z","data":%s}""" data
-        Expect.equal (WebhookMessage.Of("t", entry).Body) body "the body"
+        Expect.equal (WebhookMessage.FromEvent("t", entry).Body) body "the body"
 
         for table, other in [ "u", entry; "t", ReleaseEvent(entry, Sequence = 2L); "t", ReleaseEvent(entry, TimeMs = 1L) ] do
-            Expect.notEqual (WebhookMessage.Of(table, other).Id) (WebhookMessage.Of("t", entry).Id) "the id")
+            Expect.notEqual (WebhookMessage.FromEvent(table, other).Id) (WebhookMessage.FromEvent("t", entry).Id) "the id")
 
 let private queue =
     testCase "a new webhook gets no earlier events, and those that leave the log undelivered count as dropped" (fun () ->
@@ -102,92 +106,100 @@ let private queue =
             if decision.Log.Count > 3 then decision.Log.RemoveAt 0
 
         let expect (pending: int) (dropped: int64) =
-            Expect.equal (string (WebhookQueue.StatusOf decision)) (string (WebhookStatus(Pending = pending, Dropped = dropped))) "status"
+            Expect.equal (string (WebhookQueue.GetStatus decision)) (string (WebhookStatus(Pending = pending, Dropped = dropped))) "status"
 
         List.iter append [ twoRings (); planWith "a" ]
         expect 1 0L
         List.iter append (List.replicate 4 (planWith "b"))
         expect 3 2L
-        decision.Webhook <- WebhookQueue.Pending decision |> Seq.fold (fun at entry -> WebhookQueue.After(at, entry)) decision.Webhook
+        decision.Webhook <- WebhookQueue.Pending decision |> Seq.fold (fun at entry -> WebhookQueue.Advance(at, entry)) decision.Webhook
         expect 0 2L
         append (twoRings ())
         Expect.isEmpty (WebhookQueue.Pending decision) "without a webhook")
 
 let private failures =
-    drill "a wrong URL or secret is visible, and its events arrive later without restarting the bake" (fun fleet ->
+    onRealNodes "a wrong URL or secret is visible, and its events arrive later without restarting the bake" (fun fleet ->
         task {
             use receiver = new Receiver()
             use closed = Ports.Take()
             let! node = fleet.Leader(options fleet "lab")
-            do! refused "the webhook's URL is not valid" (node.Init(planWith "http://$ring/"))
-            do! refused "cannot load the webhook secret" (node.Init(planWith receiver.Url))
-            store fleet [ "c2hvcnQ=" ]
-            do! refused "malformed" (node.Init(planWith receiver.Url))
-            let former = String('A', 32)
-            store fleet [ former ]
+            do! expectRefused "the webhook's URL is not valid" (node.Init(planWith "http://$ring/"))
+            do! expectRefused "cannot load the webhook secret" (node.Init(planWith receiver.Url))
+            writeSecrets fleet [ "c2hvcnQ=" ]
+            do! expectRefused "malformed" (node.Init(planWith receiver.Url))
+            let oldSecret = String('A', 32)
+            writeSecrets fleet [ oldSecret ]
             do! node.Init(planWith $"http://127.0.0.1:{closed.Base}/")
-            do! node |> reports "cannot be reached"
+            do! node |> waitForProblem "cannot be reached"
 
             let plan = planWith receiver.Url
             plan.Checks.Add(ReleaseCheck(Http = $"http://127.0.0.1:{node.Ports.Rest}/readyz"))
             do! node.Init plan
             do! node.Release("a", "1")
-            do! node |> reports "401"
-            do! untilStatus node "it bakes" (fun now -> not (isNull now.Judgement) && now.Judgement.Verdict = ReleaseVerdict.Pass)
+            do! node |> waitForProblem "401"
+
+            do!
+                untilStatus node "it bakes" (fun current ->
+                    not (isNull current.Judgement) && current.Judgement.Verdict = ReleaseVerdict.Pass)
+
             let! before = node.Status()
             Expect.isFalse ((string before).Contains "hidden-path") "the status shows the URL's path"
             let! screen = node.Run "release status default -o table"
             Expect.stringContains screen.Output "3 events pending, 0 dropped; the receiver returned 401" "the status"
             do! ProgressTests.hasMetric node "webhook_failing.* 1"
 
-            store fleet [ former; secret ]
-            do! drained node
-            Expect.equal (List.map snd (receiver.Got 204)) (types "planned planned started") "the events"
-            Expect.allEqual (receiver.Got 401) (receiver.Got 204).Head "only the first event was retried"
+            writeSecrets fleet [ oldSecret; secret ]
+            do! waitForDelivery node
+            Expect.equal (List.map snd (receiver.RequestsWithStatus 204)) (types "planned planned started") "the events"
+            Expect.allEqual (receiver.RequestsWithStatus 401) (receiver.RequestsWithStatus 204).Head "only the first event was retried"
             do! node.Hotfix("kill/x", "on")
-            do! drained node
+            do! waitForDelivery node
             let! after = node.Status()
             Expect.equal after.Judgement.SinceMs before.Judgement.SinceMs "the start of the bake"
         })
 
 let private failovers =
-    drill "events arrive in order, with the same ids, after a receiver that hangs, a restart and a forced promotion" (fun fleet ->
+    onRealNodes "events arrive in order, with the same ids, after a receiver that hangs, a restart and a forced promotion" (fun fleet ->
         task {
             use receiver = new Receiver()
-            store fleet [ secret ]
-            let! former = fleet.Leader(options fleet "lab")
-            let! next = fleet.Follower(former, options fleet "eu")
-            do! former.Init(planWith receiver.Url)
-            do! drained former
-            receiver.Answer 0
-            do! former.Release("a", "1")
-            do! until "a request hangs" (fun () -> Task.FromResult(not (receiver.Got 0).IsEmpty))
-            do! former.Pause()
-            do! former.Stop()
-            receiver.Answer 503
-            do! former.Start()
-            do! Task.WhenAll(next.Gets("default@canary", "a=1"), next.Gets("default@draft", "a=1"))
-            do! next |> reports "503"
-            do! former.Stop()
-            receiver.Answer 204
+            writeSecrets fleet [ secret ]
+            let! formerLeader = fleet.Leader(options fleet "lab")
+            let! next = fleet.Follower(formerLeader, options fleet "eu")
+            do! formerLeader.Init(planWith receiver.Url)
+            do! waitForDelivery formerLeader
+            receiver.RespondWith 0
+            do! formerLeader.Release("a", "1")
+            do! until "a request hangs" (fun () -> Task.FromResult(not (receiver.RequestsWithStatus 0).IsEmpty))
+            do! formerLeader.Pause()
+            do! formerLeader.Stop()
+            receiver.RespondWith 503
+            do! formerLeader.Start()
+            do! Task.WhenAll(next.WaitForContent("default@canary", "a=1"), next.WaitForContent("default@draft", "a=1"))
+            do! next |> waitForProblem "503"
+            do! formerLeader.Stop()
+            receiver.RespondWith 204
             do! succeeds (next.Run "site promote --force --yes")
             do! next.Abort()
-            do! drained next
-            let delivered = List.distinct (receiver.Got 204)
+            do! waitForDelivery next
+            let delivered = List.distinct (receiver.RequestsWithStatus 204)
             Expect.equal (List.map snd delivered) (types "planned started paused interrupted aborted") "the events"
-            Expect.allEqual (receiver.Got 0 @ receiver.Got 503) delivered[1] "the attempts that failed"
+            Expect.allEqual (receiver.RequestsWithStatus 0 @ receiver.RequestsWithStatus 503) delivered[1] "the attempts that failed"
         })
 
 let private otherHost =
-    drill "a receiver outside releases.allowed-hosts gets no event" (fun fleet ->
+    onRealNodes "a receiver outside releases.allowed-hosts gets no event" (fun fleet ->
         task {
             use receiver = new Receiver()
-            store fleet [ secret ]
+            writeSecrets fleet [ secret ]
             let! node = fleet.Leader(options fleet "lab" @ [ "--releases.allowed-hosts"; "hooks.example" ])
             do! node.Init(planWith receiver.Url)
-            do! untilStatus node "the first attempt has ended" (fun now -> now.Webhook.Problem <> "" || not (receiver.Got 204).IsEmpty)
-            Expect.isEmpty (receiver.Got 204) "events at the other host"
-            do! node |> reports "releases.allowed-hosts"
+
+            do!
+                untilStatus node "the first attempt has ended" (fun current ->
+                    current.Webhook.Problem <> "" || not (receiver.RequestsWithStatus 204).IsEmpty)
+
+            Expect.isEmpty (receiver.RequestsWithStatus 204) "events at the other host"
+            do! node |> waitForProblem "releases.allowed-hosts"
         })
 
 let tests = testList "webhook" ([ signature; format; queue ] @ List.map Tier.medium [ failures; failovers; otherHost ])

@@ -7,24 +7,24 @@ open Regatta.Scenario.Tests.Inviting
 open Regatta.Server.Sites.Joining
 open Regatta.Testing.Sites
 
-let private advertising (address: string) = [ "--replication.advertise-address"; address ]
+let private advertiseOptions (address: string) = [ "--replication.advertise-address"; address ]
 
 /// Starts a site, and sends all connections to its first node.
-let private balanced (fleet: Fleet) (site: string list -> Node list) =
+let private startBalanced (fleet: Fleet) (site: string list -> Node list) =
     task {
         let balancer = fleet.Link()
-        let nodes = site (advertising balancer.Address)
-        balancer.LeadTo(Some nodes.Head.Ports.Replication)
+        let nodes = site (advertiseOptions balancer.Address)
+        balancer.ForwardTo(Some nodes.Head.Ports.Replication)
         do! Fleet.Start nodes
         return nodes, balancer
     }
 
-let private standby (fleet: Fleet) (eu: Node list) = balanced fleet (fun shared -> fleet.FollowerSite(eu, 3, named "us" @ shared))
+let private standby (fleet: Fleet) (eu: Node list) = startBalanced fleet (fun shared -> fleet.FollowerSite(eu, 3, named "us" @ shared))
 
 /// The witness asia is down, so the leader site needs the votes of eu and us.
-let private witnessed (fleet: Fleet) =
+let private startWithWitnesses (fleet: Fleet) =
     task {
-        let! eu, _ = balanced fleet (fun shared -> fleet.LeaderSite(3, named "eu" @ shared))
+        let! eu, _ = startBalanced fleet (fun shared -> fleet.LeaderSite(3, named "eu" @ shared))
         let! us, balancer = standby fleet eu
         let! asia = fleet.Follower(eu[0], named "asia")
         do! untilPrints "will be" (fun () -> eu[0].Run "site witnesses eu,us,asia --dry-run")
@@ -36,7 +36,7 @@ let private witnessed (fleet: Fleet) =
 let private votes =
     simulated "witnesses vote through one address, where a node that has lost its peers is no majority" (fun fleet ->
         task {
-            let! eu, us, _ = witnessed fleet
+            let! eu, us, _ = startWithWitnesses fleet
             do! us[2].Stop()
             do! sleep 10_000.
 
@@ -50,12 +50,12 @@ let private votes =
 let private rebalancing =
     onlySimulated "votes leave a connection to a node that cannot pass them on" (fun fleet ->
         task {
-            let! eu, us, balancer = witnessed fleet
+            let! eu, us, balancer = startWithWitnesses fleet
             let! stranger = fleet.Follower(eu[0], named "stranger")
-            balancer.LeadTo(Some stranger.Ports.Replication)
-            balancer.Break()
+            balancer.ForwardTo(Some stranger.Ports.Replication)
+            balancer.ResetConnections()
             do! untilPrints "majority of its witnesses" (fun () -> eu[0].Run "kv put tea 4 --timeout 1s")
-            balancer.LeadTo(Some us[1].Ports.Replication)
+            balancer.ForwardTo(Some us[1].Ports.Replication)
             do! eu[0].Run "kv put tea 5" |> succeeds
         })
 
@@ -88,21 +88,21 @@ let private forced =
             do! asia.Start()
 
             for node in us do
-                balancer.LeadTo(Some node.Ports.Replication)
-                balancer.Break()
+                balancer.ForwardTo(Some node.Ports.Replication)
+                balancer.ResetConnections()
                 do! sleep 1000.
                 let! plan = asia.Run "site promote --force --dry-run"
                 Expect.stringContains (plan.Output + plan.Errors) "latest" "the plan"
         })
 
 let private joining =
-    drill "a site joins through the leader site's balancer, but a token does not go to another host or a relay" (fun fleet ->
+    onRealNodes "a site joins through the leader site's balancer, but a token does not go to another host or a relay" (fun fleet ->
         task {
-            let ca = Secured fleet
+            let ca = SecuredFleet fleet
             let! home = ca.Leader []
             let balancer = fleet.Link()
             let address = balancer.Address.Replace("http", "https")
-            balancer.LeadTo(Some home.Ports.Replication)
+            balancer.ForwardTo(Some home.Ports.Replication)
             home.Link.Close()
             let! shop = ca.Join(home, $"shop --upstream {address}")
 
@@ -113,9 +113,9 @@ let private joining =
                 }
 
             let! added = issuers "shop --add" ()
-            Expect.equal added [ home.AddressForSites; address ] "the issuers for a further node"
-            let relayed = issuers $"kiosk --upstream https://relay.test:8444,{shop.AddressForSites}"
-            do! eventually "the relay is registered" ((=) [ home.AddressForSites ]) relayed
+            Expect.equal added [ home.ReplicationAddress; address ] "the issuers for a further node"
+            let relayed = issuers $"kiosk --upstream https://relay.test:8444,{shop.ReplicationAddress}"
+            do! eventually "the relay is registered" ((=) [ home.ReplicationAddress ]) relayed
         })
 
 let tests = testList "balancers" [ votes; rebalancing; start; forced; joining ]

@@ -19,8 +19,10 @@ let private report (site: string) (node: int) (id: int) hasJoined =
 let private reports =
     testCase "reports reveal two processes of a node that overlap, but no restart and no change of the reporting node" (fun () ->
         let isCloned (arrivals: (V1Ext.SiteReport * int * int) list) =
-            let detector = CloneDetector()
-            List.last [ for report, made, arrived in arrivals -> detector.Check(report, at made, at arrived).Findings.Count > 0 ]
+            let detector = ClonedNodeDetector()
+
+            List.last
+                [ for report, createdAt, arrivedAt in arrivals -> detector.Check(report, at createdAt, at arrivedAt).Findings.Count > 0 ]
 
         let inTurn first second = [ for time in 0..2..10 -> (if time % 4 = 0 then first else second), time, time ]
         let first, second = report "a" 1 1 false, report "a" 1 2 false
@@ -34,7 +36,7 @@ let private reports =
 let private calls =
     testCase "calls reveal the clone of a node that makes no reports, but a late burst from before a restart does not" (fun () ->
         let isCloned (arrivals: (int * int) list) =
-            let detector, site = CloneDetector(), report "a" 1 9 false
+            let detector, site = ClonedNodeDetector(), report "a" 1 9 false
 
             for id, time in arrivals do
                 detector.RecordCall(site, Replication.SiteNode(NodeId = 2UL, ProcessId = uint64 id), at time)
@@ -51,7 +53,7 @@ let private copyDisk (original: Node) (clone: Node) =
         File.Copy(file, copy.FullName)
 
 let private image =
-    drill "status reports a clone behind a relay, both machines get changes, and the catalogue stops changing" (fun fleet ->
+    onRealNodes "status reports a clone behind a relay, both machines get changes, and the catalogue stops changing" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! relay = fleet.Follower(home, named "relay")
@@ -60,7 +62,7 @@ let private image =
             do! shop.Stop()
             copyDisk shop clone
             do! Fleet.Start [ shop; clone ]
-            do! prints "shop: two machines run as node 1" (fun () -> home.Run "status")
+            do! waitForOutput "shop: two machines run as node 1" (fun () -> home.Run "status")
             // A node says so after ten registrations without effect.
             do!
                 until "one machine's address stays out of the catalogue" (fun () ->
@@ -70,7 +72,7 @@ let private image =
                     })
 
             let catalogue () =
-                V1Ext.Backup.BackupClient(home.V1).CopyCatalogueAsync(V1Ext.CopyCatalogueRequest(), patiently ()).ResponseAsync
+                V1Ext.Backup.BackupClient(home.V1).CopyCatalogueAsync(V1Ext.CopyCatalogueRequest(), withTestTimeout ()).ResponseAsync
 
             let! before = catalogue ()
 
@@ -78,7 +80,7 @@ let private image =
                 do! home.Run $"kv put a {value} --wait-for shop --timeout 60s" |> succeeds
 
             for machine in [ shop; clone ] do
-                do! prints "3" (fun () -> machine.Run "kv get a")
+                do! waitForOutput "3" (fun () -> machine.Run "kv get a")
 
             let! after = catalogue ()
             Expect.equal after.Revision before.Revision "the catalogue's revision"
@@ -107,8 +109,11 @@ let private ofOneNode =
 
             let! revision = nodes[0].Put("a", "1")
             do! nodes[0].Stop()
-            do! clone.Reaches revision
-            do! eventually "the finding ends" (fun found -> not (found.Output.Contains "two machines")) (fun () -> nodes[1].Run "status")
+            do! clone.WaitForRevision revision
+
+            do!
+                eventually "the finding ends" (fun outcome -> not (outcome.Output.Contains "two machines")) (fun () ->
+                    nodes[1].Run "status")
         })
 
 let tests = testList "clones" [ reports; calls; Tier.medium image; Tier.medium ofOneNode ]

@@ -25,7 +25,7 @@ let private rollBack (home: Node list) (standby: Node) (isImage: bool) (lines: s
         do! Fleet.Start home
         do! runAll home.Head.Run lines
         let! lost = home.Head.Put("key", "newer")
-        do! standby.Reaches lost
+        do! standby.WaitForRevision lost
         do! stopAll home
         restore ()
         return lost
@@ -99,11 +99,11 @@ let private untrusted =
             do! stopAll [ standby; home ]
             let restore = home.CopyDisk()
             do! home.Start()
-            do! ca.Root home "kv put tea newer --wait-for edge" |> succeeds
+            do! ca.RunAsRoot home "kv put tea newer --wait-for edge" |> succeeds
             do! home.Stop()
             restore ()
             do! home.Start()
-            do! ca.Root home "kv put tea 4" |> succeeds
+            do! ca.RunAsRoot home "kv put tea 4" |> succeeds
         })
 
 let private secondIncident (options: string) =
@@ -135,7 +135,11 @@ let private fenced =
         })
 
 let private rivals (knowsFirst: bool) =
-    let name = if knowsFirst then "are not reported as rivals if one knew of the other" else "that did not know of each other are reported"
+    let name =
+        if knowsFirst then
+            "are not reported as rivals if one knew of the other"
+        else
+            "that did not know of each other are reported"
 
     onlySimulated $"two forced promotions {name}" (fun fleet ->
         task {

@@ -26,48 +26,51 @@ let private putMany (node: Node) count =
 /// Opens a watch of `key` through each API. The result waits until both have ended, and returns the revisions from which they may start.
 let private watch (node: Node) (start: int64) =
     task {
-        let etcd = Etcd.Watch.WatchClient(node.Etcd).Watch(patiently ())
+        let etcd = Etcd.Watch.WatchClient(node.Etcd).Watch(withTestTimeout ())
 
         do!
             etcd.RequestStream.WriteAsync(
                 Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "key", StartRevision = start))
             )
 
-        let own = V1.KV.KVClient(node.V1).Watch(patiently ())
+        let nativeWatch = V1.KV.KVClient(node.V1).Watch(withTestTimeout ())
         let create = V1.CreateWatch(WatchId = 1L, Table = bytes "default", Key = bytes "key", StartRevision = uint64 start)
-        do! own.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
+        do! nativeWatch.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
         let! _ = etcd.ResponseStream.MoveNext CancellationToken.None
-        let! _ = own.ResponseStream.MoveNext CancellationToken.None
+        let! _ = nativeWatch.ResponseStream.MoveNext CancellationToken.None
 
         return
             fun () ->
                 task {
                     use etcd = etcd
-                    use own = own
+                    use nativeWatch = nativeWatch
                     let! _ = etcd.ResponseStream.MoveNext CancellationToken.None
-                    let! _ = own.ResponseStream.MoveNext CancellationToken.None
-                    let oldest = own.ResponseStream.Current.End |> Option.ofObj |> Option.map (fun ended -> int64 ended.OldestRevision)
+                    let! _ = nativeWatch.ResponseStream.MoveNext CancellationToken.None
+
+                    let oldest =
+                        nativeWatch.ResponseStream.Current.End |> Option.ofObj |> Option.map (fun ended -> int64 ended.OldestRevision)
+
                     return etcd.ResponseStream.Current.CompactRevision, defaultArg oldest 0L
                 }
     }
 
 /// Expects watches to end as compacted at a history break.
-let private expectCompacted (jump: int64) (why: string) (ended: unit -> Task<int64 * int64>) =
+let private expectCompacted (breakRevision: int64) (reason: string) (ended: unit -> Task<int64 * int64>) =
     task {
         let! revisions = ended ()
-        Expect.equal revisions (jump, jump) why
+        Expect.equal revisions (breakRevision, breakRevision) reason
     }
 
 let private grant (node: Node) (seconds: int64) =
     task {
-        let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = seconds), patiently ())
+        let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = seconds), withTestTimeout ())
         return lease.ID
     }
 
 /// The seconds that a renewal gives.
 let private renew (node: Node) (lease: int64) =
     task {
-        use call = Etcd.Lease.LeaseClient(node.Etcd).LeaseKeepAlive(patiently ())
+        use call = Etcd.Lease.LeaseClient(node.Etcd).LeaseKeepAlive(withTestTimeout ())
         do! call.RequestStream.WriteAsync(Etcd.LeaseKeepAliveRequest(ID = lease))
         let! _ = call.ResponseStream.MoveNext CancellationToken.None
         return call.ResponseStream.Current.TTL
@@ -76,7 +79,7 @@ let private renew (node: Node) (lease: int64) =
 let private promoteByForce (node: Node) (options: string) = node.Run $"site promote --force --yes {options}" |> succeeds
 
 let private restore =
-    drill "a restored table continues above the replaced one, and watches at both sites end as compacted" (fun fleet ->
+    onRealNodes "a restored table continues above the replaced one, and watches at both sites end as compacted" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
@@ -84,7 +87,7 @@ let private restore =
             let! saved = leader.Put("key", "saved", lease)
             do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
             let! last = putMany leader 12
-            do! follower.Reaches last
+            do! follower.WaitForRevision last
             let! atLeader = watch leader (last + 1L)
             let! atFollower = watch follower (last + 1L)
 
@@ -92,7 +95,7 @@ let private restore =
             let! next = leader.Put("other", "1")
             Expect.isGreaterThan next (last + margin) "the next revision"
             do! atLeader |> expectCompacted (next - 1L) "an open watch at the leader site"
-            do! follower.Reaches next
+            do! follower.WaitForRevision next
             let! late = watch follower (saved + 1L)
             do! late |> expectCompacted (next - 1L) "a watch from the backup's revision"
 
@@ -101,8 +104,8 @@ let private restore =
             with :? RpcException as error when error.StatusCode = StatusCode.Unavailable ->
                 () // The table had not arrived. An etcd client then opens the watch again, as above.
 
-            let! left = renew follower lease
-            Expect.equal left 0L "a lease from the backup cannot be renewed"
+            let! remainingTtl = renew follower lease
+            Expect.equal remainingTtl 0L "a lease from the backup cannot be renewed"
             let! value = follower.Run "kv get key" |> output
             Expect.equal value "saved" "but keeps its key for its full time"
 
@@ -116,31 +119,31 @@ let private restore =
         })
 
 let private forcedPromotion =
-    drill "a forced promotion continues above the lost revisions, and tells watches, sessions and holders of leases" (fun fleet ->
+    onRealNodes "a forced promotion continues above the lost revisions, and tells watches, sessions and holders of leases" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower(leader, [ "--raft.trace-dir"; fleet.Path "traces" ])
             let! lease = grant leader 600L
             let! shared = leader.Put("lock", "held", lease)
-            do! follower.Reaches shared
+            do! follower.WaitForRevision shared
             let early, late = fleet.Path "early", fleet.Path "late"
             do! leader.Run $"kv get --session {early} lock" |> succeeds
             leader.Link.Close()
-            let! lost = putMany leader 12
+            let! lostRevision = putMany leader 12
             do! leader.Run $"kv get --session {late} key" |> succeeds
             IO.File.Copy(late, fleet.Path "writer")
             do! leader.Stop()
             let! behind = watch follower (shared + 1L)
-            let! ahead = watch follower (lost + 1L)
+            let! ahead = watch follower (lostRevision + 1L)
 
             do! promoteByForce follower ""
             let! next = follower.Put("key", "new")
-            let jump = next - 1L
-            Expect.isGreaterThan jump (lost + margin) "the next revision"
+            let breakRevision = next - 1L
+            Expect.isGreaterThan breakRevision (lostRevision + margin) "the next revision"
             Expect.isLessThan next (1L <<< 53) "exact in JSON"
-            do! behind |> expectCompacted jump "a watch that was up to date at this site"
-            do! ahead |> expectCompacted jump "a watch that had seen the lost revisions"
-            let! atBreak = watch follower jump
+            do! behind |> expectCompacted breakRevision "a watch that was up to date at this site"
+            do! ahead |> expectCompacted breakRevision "a watch that had seen the lost revisions"
+            let! atBreak = watch follower breakRevision
             do! atBreak |> expectCompacted 0L "a watch from the revision of a list gets its event"
 
             do! follower.Run $"kv get --session {early} lock" |> succeeds
@@ -149,14 +152,14 @@ let private forcedPromotion =
             do! follower.Run $"kv get --session {late} key" |> succeeds
             let! refused = follower.Run $"""kv put --session {fleet.Path "writer"} key unaware"""
             Expect.stringContains refused.Errors "discarded in a history break" "a write of such a session"
-            let! revert = follower.Run $"table revert default --dry-run --to {lost}"
+            let! revert = follower.Run $"table revert default --dry-run --to {lostRevision}"
             Expect.stringContains revert.Errors "discarded" "a lost revision has no content"
 
-            let! left = renew follower lease
-            Expect.equal left 0L "a lease from before cannot be renewed"
+            let! remainingTtl = renew follower lease
+            Expect.equal remainingTtl 0L "a lease from before cannot be renewed"
             let! later = grant follower 600L
-            let! left = renew follower later
-            Expect.isGreaterThan left 0L "a new one can"
+            let! remainingTtl = renew follower later
+            Expect.isGreaterThan remainingTtl 0L "a new one can"
 
             do! follower.Run "table create unknown" |> succeeds
             let! first = follower.Run "kv put -t unknown -o json a 1" |> output
@@ -165,13 +168,13 @@ let private forcedPromotion =
             do! follower.Stop()
             do! follower.Start()
             leader.Launch()
-            do! leader.Reaches next
+            do! leader.WaitForRevision next
 
             do!
                 until "the former leader site lists the lost writes" (fun () ->
                     task {
                         let! surplus = leader.Run "site surplus" |> output
-                        return surplus.Contains $" {lost} "
+                        return surplus.Contains $" {lostRevision} "
                     })
 
             let! after = leader.Put("key", "newer")
@@ -187,33 +190,33 @@ let private surplusOfRestored =
             do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
             let! follower = fleet.Follower leader
             let! shared = leader.Put("key", "kept")
-            do! follower.Reaches shared
+            do! follower.WaitForRevision shared
             leader.Link.Close()
             follower.Link.Close()
-            let! lost = leader.Put("key", "lost")
+            let! lostRevision = leader.Put("key", "lost")
             do! promoteByForce follower ""
             let! next = follower.Put("key", "new")
 
             for site in [ leader; follower ] do
                 site.Reconnect()
 
-            do! leader.Reaches next
+            do! leader.WaitForRevision next
 
             do!
                 until "the former leader site lists the lost write" (fun () ->
                     task {
                         let! surplus = leader.Run "site surplus --table default" |> output
-                        return surplus.Contains $" {lost} "
+                        return surplus.Contains $" {lostRevision} "
                     })
         })
 
 let private surplusOfPurged =
-    drill "surplus writes keep their bytes, and those of purged revisions are listed with a warning" (fun fleet ->
+    onRealNodes "surplus writes keep their bytes, and those of purged revisions are listed with a warning" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! shared = leader.Put("shared", "kept")
-            do! follower.Reaches shared
+            do! follower.WaitForRevision shared
             do! follower.Stop()
             do! runAll leader.Run [ @"kv put \xfe \xff --escaped"; "kv put password secret"; "kv del password"; "kv put later 1" ]
             let! _ = leader.Run $"table purge default --through {shared + 3L} --yes --wait-timeout 1ms"
@@ -243,21 +246,21 @@ let private library =
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! shared = leader.Put("key", "kept")
-            do! follower.Reaches shared
+            do! follower.WaitForRevision shared
             leader.Link.Close()
             let front = fleet.Link()
-            front.LeadTo(Some leader.Ports.Clients)
+            front.ForwardTo(Some leader.Ports.Clients)
             let reasons = ResizeArray<string>()
             let endpoints = Regatta.Client.ClientOptions.Of(front.Address).Endpoints
 
             let options =
-                Regatta.Client.ClientOptions(Endpoints = endpoints, Timeout = patience, SessionRestarted = Action<string> reasons.Add)
+                Regatta.Client.ClientOptions(Endpoints = endpoints, Timeout = testTimeout, SessionRestarted = Action<string> reasons.Add)
 
             use client = newClient options
             let put = V1.PutRequest(Table = bytes "default", Key = bytes "key", Value = bytes "lost")
             let! _ = client.Kv.PutAsync(put, CancellationToken.None)
             do! leader.Stop()
-            front.LeadTo(Some follower.Ports.Clients)
+            front.ForwardTo(Some follower.Ports.Clients)
             do! promoteByForce follower ""
             let! read = client.Kv.RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "key"), CancellationToken.None)
             Expect.equal (read.Kvs[0].Value.ToStringUtf8()) "kept" "the read is answered"
@@ -276,8 +279,8 @@ let private twoLeaders =
                 do! site.Run "site promote" |> succeeds
 
             let! shared = leader.Put("key", "shared")
-            do! first.Reaches shared
-            do! second.Reaches shared
+            do! first.WaitForRevision shared
+            do! second.WaitForRevision shared
             do! leader.Stop()
             first.Link.Close()
             second.Link.Close()
@@ -297,7 +300,7 @@ let private twoLeaders =
             for site in [ first; second ] do
                 site.Reconnect()
 
-            do! loser.Reaches(highest + 1L)
+            do! loser.WaitForRevision(highest + 1L)
 
             let! value = loser.Run "kv get key" |> output
             Expect.equal value "winner" "the loser has the winner's table"
@@ -306,36 +309,38 @@ let private twoLeaders =
         })
 
 let private copied =
-    drill "a leader site that continues from a copied directory jumps, and a follower site that is ahead adopts its table" (fun fleet ->
-        task {
-            let! leader = fleet.Leader()
-            let! follower = fleet.Follower leader
-            let! _ = leader.Put("key", "copied")
-            do! leader.Stop()
-            let restore = leader.CopyDisk()
-            do! leader.Start()
-            let! lost = putMany leader 5
-            do! follower.Reaches lost
-            do! leader.Stop()
-            restore ()
-            do! leader.StartUnawareOf [ follower ]
-            let! next = leader.Put("other", "1")
-            Expect.isGreaterThan next (lost + margin) "the next revision"
+    onRealNodes
+        "a leader site that continues from a copied directory jumps, and a follower site that is ahead adopts its table"
+        (fun fleet ->
+            task {
+                let! leader = fleet.Leader()
+                let! follower = fleet.Follower leader
+                let! _ = leader.Put("key", "copied")
+                do! leader.Stop()
+                let restore = leader.CopyDisk()
+                do! leader.Start()
+                let! lostRevision = putMany leader 5
+                do! follower.WaitForRevision lostRevision
+                do! leader.Stop()
+                restore ()
+                do! leader.StartUnawareOf [ follower ]
+                let! next = leader.Put("other", "1")
+                Expect.isGreaterThan next (lostRevision + margin) "the next revision"
 
-            do!
-                until "the follower site adopts the table" (fun () ->
-                    task {
-                        let! adopted = follower.Run "table adopt --yes default"
-                        return adopted.Code = 0
-                    })
+                do!
+                    until "the follower site adopts the table" (fun () ->
+                        task {
+                            let! adopted = follower.Run "table adopt --yes default"
+                            return adopted.Code = 0
+                        })
 
-            let! value = follower.Run "kv get key" |> output
-            Expect.equal value "copied" "the leader site's value"
-            do! leader.Stop()
-            do! leader.Start()
-            let! after = leader.Put("other", "2")
-            Expect.equal after (next + 1L) "neither the adoption nor a restart makes another break"
-        })
+                let! value = follower.Run "kv get key" |> output
+                Expect.equal value "copied" "the leader site's value"
+                do! leader.Stop()
+                do! leader.Start()
+                let! after = leader.Put("other", "2")
+                Expect.equal after (next + 1L) "neither the adoption nor a restart makes another break"
+            })
 
 let private copiedEarly =
     simulated "a table jumps if its directory was copied between its creation and its first revision" (fun fleet ->
@@ -346,19 +351,19 @@ let private copiedEarly =
             do! fleet.StopAt("opened at revision 0", leader, create)
             let restore = leader.CopyDisk()
             do! leader.Start()
-            let! lost = putMany leader 5
+            let! lostRevision = putMany leader 5
             do! leader.Stop()
             restore ()
             do! leader.Start()
             let! next = leader.Put("other", "1")
-            Expect.isGreaterThan next lost "the next revision"
+            Expect.isGreaterThan next lostRevision "the next revision"
         })
 
 let private twoBreaks =
     simulated "a lost revision is refused after a second history break, and a kept one is not" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            let! kept = leader.Put("key", "kept")
+            let! keptRevision = leader.Put("key", "kept")
 
             for _ in 1..2 do
                 do! leader.Stop()
@@ -370,9 +375,9 @@ let private twoBreaks =
                 do! leader.Start()
 
             for command in [ "kv get key --min-revision"; "table revert default key --to" ] do
-                let! refused = leader.Run $"{command} {kept + 1L}"
+                let! refused = leader.Run $"{command} {keptRevision + 1L}"
                 Expect.stringContains refused.Errors "discarded" command
-                do! leader.Run $"{command} {kept}" |> succeeds
+                do! leader.Run $"{command} {keptRevision}" |> succeeds
         })
 
 let private restoredUnnoticed =
@@ -381,7 +386,7 @@ let private restoredUnnoticed =
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! shared = leader.Put("key", "shared")
-            do! follower.Reaches shared
+            do! follower.WaitForRevision shared
             do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
 
             // Each site learns the address of the other.
@@ -394,7 +399,7 @@ let private restoredUnnoticed =
             do! leader.Run $"""backup restore --replace --yes {fleet.Path "backups"}""" |> succeeds
             let! highest = leader.Put("key", "lost")
             follower.Reconnect()
-            do! leader.Reaches(highest + 1L)
+            do! leader.WaitForRevision(highest + 1L)
             let! next = follower.Put("key", "new")
             Expect.isGreaterThan next highest "the new leader site's revisions"
         })
@@ -408,8 +413,8 @@ let private recoveredUnnoticed =
             follower.Link.Close()
             do! runAll follower.Run [ "site promote --force --yes"; "table delete default --yes"; "table create default" ]
             let! recreated = follower.Put("key", "kept")
-            let since = stopwatch ()
-            do! until "the clock has advanced" (fun () -> task { return since().TotalSeconds > 1. })
+            let timer = stopwatch ()
+            do! until "the clock has advanced" (fun () -> task { return timer().TotalSeconds > 1. })
             do! follower.Stop()
             leader.CopyDisk () ()
             do! leader.Start()
@@ -429,12 +434,12 @@ let private waiter =
             let! holding = grant follower 600L
             let! waiting = grant follower 600L
             let locks = Etcd.Lock.LockClient follower.Etcd
-            let! held = locks.LockAsync(Etcd.LockRequest(Name = bytes "lock", Lease = holding), patiently ())
-            let awaited = locks.LockAsync(Etcd.LockRequest(Name = bytes "lock", Lease = waiting), patiently ()).ResponseAsync
-            do! follower.Reaches(held.Header.Revision + 1L)
+            let! heldLock = locks.LockAsync(Etcd.LockRequest(Name = bytes "lock", Lease = holding), withTestTimeout ())
+            let awaited = locks.LockAsync(Etcd.LockRequest(Name = bytes "lock", Lease = waiting), withTestTimeout ()).ResponseAsync
+            do! follower.WaitForRevision(heldLock.Header.Revision + 1L)
             do! leader.Stop()
             do! promoteByForce follower ""
-            let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = held.Key), patiently ())
+            let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = heldLock.Key), withTestTimeout ())
             let! _ = Task.WhenAny awaited
             Expect.isTrue awaited.IsFaulted "the waiting call fails"
             let status = ((nonNull awaited.Exception).InnerExceptions[0] :?> RpcException).Status
@@ -451,22 +456,22 @@ let private fencing =
                 task {
                     let! lease = grant node seconds
                     let request = Etcd.LockRequest(Name = bytes name, Lease = lease)
-                    let! held = Etcd.Lock.LockClient(node.Etcd).LockAsync(request, patiently ())
-                    let! key = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = held.Key), patiently ())
+                    let! heldLock = Etcd.Lock.LockClient(node.Etcd).LockAsync(request, withTestTimeout ())
+                    let! key = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = heldLock.Key), withTestTimeout ())
                     return key.Kvs[0].CreateRevision
                 }
 
             let! shared = lock leader "kept" 10L
-            do! follower.Reaches shared
+            do! follower.WaitForRevision shared
             leader.Link.Close()
             let! _ = putMany leader 12
-            let! lost = lock leader "lost" 600L
+            let! lostLock = lock leader "lost" 600L
             do! leader.Stop()
             do! promoteByForce follower ""
 
             for name in [ "lost"; "kept" ] do
                 let! next = lock follower name 600L
-                Expect.isGreaterThan next lost $"the next fencing number of the lock that was {name}"
+                Expect.isGreaterThan next lostLock $"the next fencing number of the lock that was {name}"
         })
 
 let private repeated =
@@ -476,8 +481,8 @@ let private repeated =
             let tables = V1.Tables.TablesClient leader.V1
 
             for _ in 1..10 do
-                let! _ = tables.DeleteAsync(V1.DeleteTableRequest(Name = "default"), patiently ())
-                let! _ = tables.CreateAsync(V1.CreateTableRequest(Name = "default"), patiently ())
+                let! _ = tables.DeleteAsync(V1.DeleteTableRequest(Name = "default"), withTestTimeout ())
+                let! _ = tables.CreateAsync(V1.CreateTableRequest(Name = "default"), withTestTimeout ())
                 let! revision = leader.Put("key", "value")
                 Expect.isLessThan revision (Regatta.Core.RevisionClock.At(now().AddSeconds 0.1)) "the revision"
         })
@@ -486,7 +491,7 @@ let private imported =
     simulated "an import whose revision is ahead of the clock is refused" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            use call = V1Ext.Import.ImportClient(leader.V1).Load(patiently ())
+            use call = V1Ext.Import.ImportClient(leader.V1).Load(withTestTimeout ())
             do! call.RequestStream.WriteAsync(V1Ext.ImportLoadRequest(Table = "imported", Source = "etcd", Revision = pown 10L 15))
 
             try
@@ -518,12 +523,12 @@ let private unsetClock =
         })
 
 let private planned =
-    drill "a planned promotion continues with the next revisions" (fun fleet ->
+    onRealNodes "a planned promotion continues with the next revisions" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
             let! before = leader.Put("a", "1")
-            do! follower.Reaches before
+            do! follower.WaitForRevision before
             do! follower.Run "site promote" |> succeeds
             let! after = leader.Put("a", "2")
             Expect.equal after (before + 2L) "only the epoch has taken a revision"

@@ -9,7 +9,7 @@ open Regatta.Scenario.Tests.EdgeTrustTests
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private promote = "site promote --force --yes"
+let private promoteCommand = "site promote --force --yes"
 
 /// The standby site has replaced the stopped leader site, and has written tea=new.
 let private replaced (fleet: Fleet) =
@@ -17,12 +17,12 @@ let private replaced (fleet: Fleet) =
         let! ca, home, standby, edge = threeSites fleet "edge" []
         do! edge.Stop()
         do! home.Stop()
-        do! runAll (ca.Root standby) [ promote; "kv put tea new" ]
+        do! runAll (ca.RunAsRoot standby) [ promoteCommand; "kv put tea new" ]
         return ca, home, standby
     }
 
 /// Starts a site that no other one can call.
-let private launchUnheard (node: Node) =
+let private launchUnreachable (node: Node) =
     node.Launch()
     node.Link.Close()
 
@@ -30,14 +30,14 @@ let private launchUnheard (node: Node) =
 let private expectNoLead (ca: Authority) (node: Node) (text: string) =
     until $"the status says {text}" (fun () ->
         task {
-            let! read = ca.Root node "kv get tea --consistency global --timeout 300ms"
+            let! read = ca.RunAsRoot node "kv get tea --consistency global --timeout 300ms"
             Expect.notEqual (read.Output.Trim()) "3" "a stale global read"
 
             for line in [ "table create lost"; "access grant lost * read" ] do
-                let! changed = ca.Root node $"{line} --timeout 300ms"
+                let! changed = ca.RunAsRoot node $"{line} --timeout 300ms"
                 Expect.notEqual changed.Code 0 line
 
-            let! status = ca.Root node "status"
+            let! status = ca.RunAsRoot node "status"
             return status.Output.Contains text
         })
 
@@ -45,12 +45,12 @@ let private forgotten =
     simulated "a replaced leader site that was forgotten is told so, and a restart does not undo that" (fun fleet ->
         task {
             let! ca, home, standby = replaced fleet
-            do! ca.Root standby "site forget home --force --yes" |> succeeds
-            launchUnheard home
+            do! ca.RunAsRoot standby "site forget home --force --yes" |> succeeds
+            launchUnreachable home
             do! expectNoLead ca home "was forgotten"
             do! home.Stop()
             do! standby.Stop()
-            launchUnheard home
+            launchUnreachable home
             do! expectNoLead ca home "no node of the leader site answers"
         })
 
@@ -59,9 +59,9 @@ let private slow =
         task {
             let! ca, home, standby = replaced fleet
             standby.Link.Delay(TimeSpan.FromSeconds 1.)
-            launchUnheard home
+            launchUnreachable home
             do! expectNoLead ca home "follower"
-            do! untilPrints "new" (fun () -> ca.Root home "kv get tea")
+            do! untilPrints "new" (fun () -> ca.RunAsRoot home "kv get tea")
         })
 
 let private silent =
@@ -71,13 +71,13 @@ let private silent =
             do! standby.Stop()
             do! home.Stop()
             home.Launch()
-            do! untilPrints "the leader site is asking standby" (fun () -> ca.Root home "kv put tea 4 --timeout 1s")
-            do! home.Ready()
-            do! ca.Root home "kv put tea 4" |> succeeds
-            let! status = ca.Root home "status"
+            do! untilPrints "the leader site is asking standby" (fun () -> ca.RunAsRoot home "kv put tea 4 --timeout 1s")
+            do! home.WaitForReady()
+            do! ca.RunAsRoot home "kv put tea 4" |> succeeds
+            let! status = ca.RunAsRoot home "status"
             Expect.stringContains status.Output "started without an answer from site standby" "the status"
             do! standby.Start()
-            do! untilPrints "Healthy" (fun () -> ca.Root home "status --sites standby")
+            do! untilPrints "Healthy" (fun () -> ca.RunAsRoot home "status --sites standby")
         })
 
 let private oneNode =
@@ -101,8 +101,8 @@ let private refused (rights: string) =
 
             // It answers at the standby site's address, and admits nobody.
             let! other = fleet.Leader(ca.Tls "standby")
-            do! ca.Root other "access grant root * admin" |> succeeds
-            standby.Link.LeadTo(Some other.Ports.Replication)
+            do! ca.RunAsRoot other "access grant root * admin" |> succeeds
+            standby.Link.ForwardTo(Some other.Ports.Replication)
             home.Launch()
             do! expectNoLead ca home "--skip-sites standby"
             standby.Link.Close()
@@ -117,11 +117,11 @@ let private refused (rights: string) =
                 while elapsed () < TimeSpan.FromSeconds 20. do
                     do! expectNoLead ca home "--skip-sites standby"
 
-            do! runAll (ca.Root home) [ $"{promote} --skip-sites standby"; "kv put tea 4" ]
-            do! untilPrints "4" (fun () -> ca.Root edge "kv get tea")
+            do! runAll (ca.RunAsRoot home) [ $"{promoteCommand} --skip-sites standby"; "kv put tea 4" ]
+            do! untilPrints "4" (fun () -> ca.RunAsRoot edge "kv get tea")
             do! home.Stop()
             do! home.Start()
-            do! ca.Root home "kv put tea 5" |> succeeds
+            do! ca.RunAsRoot home "kv put tea 5" |> succeeds
         })
 
 let private wiped =
@@ -132,7 +132,7 @@ let private wiped =
             do! untilPrints "Healthy: 2 sites" (fun () -> home.Run "status")
             do! home.Stop()
             let! empty = fleet.Leader(named "home")
-            home.Link.LeadTo(Some empty.Ports.Replication)
+            home.Link.ForwardTo(Some empty.Ports.Replication)
             do! untilPrints "has lost its disks" (fun () -> empty.Run "status")
         })
 
@@ -140,12 +140,12 @@ let private recoveredRevoked =
     simulated "a recovered leader site that has lost its rights does not take over from its successor" (fun fleet ->
         task {
             let! ca, home, standby = replaced fleet
-            do! ca.Root standby "access revoke home *" |> succeeds
+            do! ca.RunAsRoot standby "access revoke home *" |> succeeds
             do! home.Recover()
-            launchUnheard home
+            launchUnreachable home
             do! expectNoLead ca home "lacks the right 'follow'"
-            do! ca.Root standby "access grant home * follow,forward,promote" |> succeeds
-            do! untilPrints "new" (fun () -> ca.Root home "kv get tea")
+            do! ca.RunAsRoot standby "access grant home * follow,forward,promote" |> succeeds
+            do! untilPrints "new" (fun () -> ca.RunAsRoot home "kv get tea")
         })
 
 let private recoveredRefused =
@@ -156,9 +156,9 @@ let private recoveredRefused =
             do! home.Recover()
             home.Launch()
             do! expectNoLead ca home "site promote --force --skip-sites standby"
-            let! adopted = ca.Root home "table adopt default --yes --timeout 5s"
+            let! adopted = ca.RunAsRoot home "table adopt default --yes --timeout 5s"
             Expect.stringContains adopted.Errors "works only at a follower site" "a command that needs a leader site"
-            do! runAll (ca.Root home) [ $"{promote} --skip-sites standby"; "kv put tea 4" ]
+            do! runAll (ca.RunAsRoot home) [ $"{promoteCommand} --skip-sites standby"; "kv put tea 4" ]
             do! standby.Stop()
         })
 
@@ -204,7 +204,7 @@ let private frozenRules (nodes: int) =
             Expect.equal value "old" "what the deleted token reads"
 
             do! untilPrints "site promote --force --dry-run" (fun () -> admin leader "status")
-            do! admin leader promote |> succeeds
+            do! admin leader promoteCommand |> succeeds
             do! untilPrints "secret" (fun () -> admin site.Head "kv get key")
             do! untilPrints "1" (fun () -> admin site.Head "kv get key -t new -o simple")
             let! denied = read ()
@@ -223,7 +223,7 @@ let private cutOff (milliseconds: int) =
                 let restore, link = leader.ImageDisk(), fleet.Link()
                 do! leader.Start()
                 do! leader.Run "table create lost" |> succeeds
-                link.LeadTo(Some leader.Ports.Replication)
+                link.ForwardTo(Some leader.Ports.Replication)
                 let edge = fleet.Site("follower", 1, [ "--replication.leader-address"; link.Address; "--replication.enabled=false" ]).Head
                 do! edge.Start()
                 do! untilPrints "lost" (fun () -> edge.Run "table list")
@@ -236,7 +236,7 @@ let private cutOff (milliseconds: int) =
                 // So the table always reconnects before the catalogue.
                 edge.BlockBarriers("catalogue", TimeSpan.FromSeconds 15.)
                 do! sleep (float milliseconds)
-                link.Break()
+                link.ResetConnections()
                 link.Delay TimeSpan.Zero
                 do! untilPrints "restored from an older backup" (fun () -> edge.Run "status")
                 let! value = edge.Run "kv get key" |> output
@@ -255,8 +255,8 @@ let private forked (fleet: Fleet) (lines: string list) =
         let restore = leader.CopyDisk()
         do! leader.Start()
         do! runAll leader.Run lines
-        let! lost = leader.Put("key", "lost")
-        do! follower.Reaches lost
+        let! lostRevision = leader.Put("key", "lost")
+        do! follower.WaitForRevision lostRevision
         do! leader.Stop()
         restore ()
         return leader, follower
@@ -268,10 +268,10 @@ let private heldAdoption =
             let! leader, follower = forked fleet [ "table create lost" ]
             follower.BlockBarriers("catalogue", TimeSpan.FromSeconds 20.)
             do! leader.StartUnawareOf [ follower ]
-            do! fleet.Logs "is interrupted (Fenced)"
+            do! fleet.WaitForLog "is interrupted (Fenced)"
 
             let adopting =
-                V1Ext.Site.SiteClient(follower.V1).AdoptAsync(V1Ext.AdoptRequest(Table = bytes "default", Wait = true), patiently ())
+                V1Ext.Site.SiteClient(follower.V1).AdoptAsync(V1Ext.AdoptRequest(Table = bytes "default", Wait = true), withTestTimeout ())
 
             let! status = fullStatusOf adopting.ResponseAsync
             Expect.stringContains status.Detail "replication is paused" "the error"
@@ -283,7 +283,7 @@ let private reusedNumber =
             // The restore itself takes one revision of the catalogue.
             let! leader, follower = forked fleet [ "table create first"; "table create lost"; "kv put key secret -t lost --wait-for *" ]
             do! leader.StartUnawareOf [ follower ]
-            do! runAll leader.Run [ "table create new"; "kv put key public -t new"; $"{promote} --bump-revision 1" ]
+            do! runAll leader.Run [ "table create new"; "kv put key public -t new"; $"{promoteCommand} --bump-revision 1" ]
             let groupOf (table: string) = Text.RegularExpressions.Regex.Match(fleet.Log, $@"Table {table} \(group (\d+)").Groups[1].Value
             Expect.equal (int (groupOf "new")) (int (groupOf "lost")) "the group"
 
@@ -297,15 +297,18 @@ let private reusedNumber =
         })
 
 /// What `site promote` asks of the leader site, once its own site seems to be up to date.
-let private appoint (leader: Node) (successor: Node) : Threading.Tasks.Task =
+let private requestHandover (leader: Node) (successor: Node) : Threading.Tasks.Task =
     task {
         use port = dial leader.Ports.Replication None
         let metadata = Replication.Metadata.MetadataClient port.Current.Invoker
-        let! tables = metadata.GetAsync(Replication.MetadataRequest(), patiently ())
-        let! sites = V1Ext.Site.SiteClient(leader.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
+        let! tables = metadata.GetAsync(Replication.MetadataRequest(), withTestTimeout ())
+        let! sites = V1Ext.Site.SiteClient(leader.V1).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
         let other = sites.Sites |> Seq.find _.Endpoint.EndsWith(successor.Endpoint)
-        let node = Replication.SiteNode(Site = other.Id, NodeId = 1UL, SiteName = other.Name, Address = successor.AddressForSites)
-        let! _ = metadata.AppointAsync(Replication.AppointRequest(HistoryId = tables.HistoryId, Node = node), patiently ())
+
+        let node =
+            Replication.SiteNode(Site = other.Id, NodeId = 1UL, SiteName = other.Name, Address = successor.ReplicationAddress)
+
+        let! _ = metadata.AppointAsync(Replication.AppointRequest(HistoryId = tables.HistoryId, Node = node), withTestTimeout ())
         ()
     }
 
@@ -315,7 +318,7 @@ let private forkedSuccessor =
             let! leader, follower = forked fleet []
             do! leader.StartUnawareOf [ follower ]
             do! untilPrints "table adopt" (fun () -> leader.Run "status")
-            do! appoint leader follower
+            do! requestHandover leader follower
             do! untilPrints "old" (fun () -> follower.Run "kv get key")
             do! follower.Run "kv put key new" |> succeeds
         })
@@ -329,13 +332,13 @@ let private lostSuccessor =
             do! runAll east.Run [ "site promote"; "kv put key old" ]
             do! untilPrints "Healthy: 3 sites" (fun () -> east.Run "status")
             east.Link.Close()
-            do! appoint east standby
+            do! requestHandover east standby
             do! standby.Stop()
             east.Reconnect()
             do! standby.Recover()
             standby.Launch()
             do! untilPrints "no site reports that it leads" (fun () -> standby.Run "status")
-            do! runAll standby.Run [ promote; "kv put key new" ]
+            do! runAll standby.Run [ promoteCommand; "kv put key new" ]
         })
 
 let private undoneRestore =
@@ -344,13 +347,13 @@ let private undoneRestore =
             let! ca, home, standby, edge = threeSites fleet "edge" [ $"""backup create {fleet.Path "backups"}""" ]
             do! standby.Stop()
             home.Link.Delay(TimeSpan.FromSeconds 1.)
-            do! ca.Root home $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
+            do! ca.RunAsRoot home $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
             let opened () = Text.RegularExpressions.Regex.Count(edge.Log, "Table default .* opened")
             do! until "the edge has opened the restored table" (fun () -> Threading.Tasks.Task.FromResult(opened () = 2))
             do! home.Stop()
             do! standby.Start()
-            do! runAll (ca.Root standby) [ promote; "kv put tea continued" ]
-            do! untilPrints "continued" (fun () -> ca.Root edge "kv get tea")
+            do! runAll (ca.RunAsRoot standby) [ promoteCommand; "kv put tea continued" ]
+            do! untilPrints "continued" (fun () -> ca.RunAsRoot edge "kv get tea")
         })
 
 let private farGossip =
@@ -362,13 +365,13 @@ let private farGossip =
             for site in [ home; standby ] do
                 site.Link.Close()
 
-            do! ca.Root standby promote |> succeeds
+            do! ca.RunAsRoot standby promoteCommand |> succeeds
 
             for site in [ home; standby ] do
                 site.Link.Delay(TimeSpan.FromSeconds 2.5)
                 site.Reconnect()
 
-            do! fleet.Logs "Site role is Follower after EpochAnnounced"
+            do! fleet.WaitForLog "Site role is Follower after EpochAnnounced"
         })
 
 let private farEdge =
@@ -391,7 +394,7 @@ let private farEdge =
             do! home.Stop()
             do! standby.Stop()
             do! standby.Start()
-            do! standby.Run promote |> succeeds
+            do! standby.Run promoteCommand |> succeeds
             let! waited = standby.Run "kv put key new --wait-for s* --wait-timeout 2s"
             Expect.isTrue (waited.Code <> 0 && waited.Errors.Contains "ship") $"the wait for the missing site: {waited}"
             do! ship.Start()

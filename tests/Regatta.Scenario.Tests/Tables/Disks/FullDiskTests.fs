@@ -14,13 +14,13 @@ open Regatta.Testing.Simulation.Groups
 open Regatta.Testing.Sites
 
 let private megabyte = 1L <<< 20
-let private on (disk: Ext4Disk) = [ "--data-dir"; Path.Combine(disk.Path, "data") ]
+let private dataDirOn (disk: Ext4Disk) = [ "--data-dir"; Path.Combine(disk.Path, "data") ]
 
 /// A test with file systems of so many megabytes. The nodes have the default low-water mark.
 let private onDisks name (sizes: int list) (body: Fleet -> Ext4Disk list -> Task<unit>) =
     testCaseTask name (fun () ->
         task {
-            Ext4Disk.Needs "a small file system"
+            Ext4Disk.Require "a small file system"
             let disks = [ for size in sizes -> new Ext4Disk(size) ]
 
             try
@@ -36,18 +36,18 @@ let private leaderWithTable (fleet: Fleet) options =
         return leader
     }
 
-let private gets (node: Node) table key value = untilPrints value (fun () -> node.Run $"kv get {key} --table {table}")
-let private reports (node: Node) text = untilPrints text (fun () -> node.Run "status")
+let private waitForValue (node: Node) table key value = untilPrints value (fun () -> node.Run $"kv get {key} --table {table}")
+let private waitForStatus (node: Node) text = untilPrints text (fun () -> node.Run "status")
 
 /// The first nodes of the site get the disks.
-let private follow (fleet: Fleet) leader size (disks: Ext4Disk list) =
+let private startFollower (fleet: Fleet) leader size (disks: Ext4Disk list) =
     task {
         let nodes = fleet.FollowerSite([ leader ], size, named "edge")
-        nodes |> List.iteri (fun index node -> node.Launch(if index < disks.Length then on disks[index] else []))
+        nodes |> List.iteri (fun index node -> node.Launch(if index < disks.Length then dataDirOn disks[index] else []))
 
         for node in nodes do
-            do! node.Ready()
-            do! gets node "big" "kept" "before"
+            do! node.WaitForReady()
+            do! waitForValue node "big" "kept" "before"
 
         return nodes
     }
@@ -55,45 +55,45 @@ let private follow (fleet: Fleet) leader size (disks: Ext4Disk list) =
 /// Writes so many megabytes to `big`. The keys are in no order, so compactions must rewrite them.
 let private grow (leader: Node) (megabytes: int) =
     task {
-        let draw, value = Random Seed.current, Array.zeroCreate<byte> 1_000_000
-        draw.NextBytes value
+        let random, value = Random Seed.current, Array.zeroCreate<byte> 1_000_000
+        random.NextBytes value
 
         for _ in 1..megabytes do
-            use! reply = http.PutAsync($"{leader.Rest}/v1/kv/big/junk/{draw.Next()}", new ByteArrayContent(value))
+            use! reply = http.PutAsync($"{leader.Rest}/v1/kv/big/junk/{random.Next()}", new ByteArrayContent(value))
             Expect.isTrue reply.IsSuccessStatusCode $"a put: {reply.StatusCode}"
     }
 
-let private replicates (leader: Node) (nodes: Node list) table (value: string) =
+let private expectReplication (leader: Node) (nodes: Node list) table (value: string) =
     task {
         do! leader.Run $"kv put probe {value} --table {table}" |> succeeds
 
         for node in nodes do
-            do! gets node table "probe" value
+            do! waitForValue node table "probe" value
     }
 
-let private recoversAfterShrinking (leader: Node) (nodes: Node list) =
+let private expectRecoveryAfterShrink (leader: Node) (nodes: Node list) =
     task {
         do! leader.Run "kv del --prefix junk/ --table big --yes" |> succeeds
-        do! replicates leader nodes "big" "shrunk"
+        do! expectReplication leader nodes "big" "shrunk"
 
         for node in nodes do
-            do! node.Ready()
-            do! gets node "big" "kept" "before"
+            do! node.WaitForReady()
+            do! waitForValue node "big" "kept" "before"
 
-        do! replicates leader nodes "big" "following"
+        do! expectReplication leader nodes "big" "following"
         do! nodes.Head.Run "table hash big" |> succeeds
     }
 
-let private deletesTable (leader: Node) (node: Node) =
+let private expectTableDeletion (leader: Node) (node: Node) =
     task {
         do! leader.Run "table delete big --yes" |> succeeds
         do! eventually "the table is gone" (fun list -> list.Code = 0 && not (list.Output.Contains "big")) (fun () -> node.Run "table list")
     }
 
 /// Call it last, because it turns access rules on.
-let private revokes (fleet: Fleet) (leader: Node) (node: Node) =
+let private expectRevocation (fleet: Fleet) (leader: Node) (node: Node) =
     task {
-        let run (at: Node) who line = at.Run $"%s{line} --token-file {fleet.Path who}"
+        let run (at: Node) identity line = at.Run $"%s{line} --token-file {fleet.Path identity}"
         let! root = leader.Run "access token create root" |> output
         File.WriteAllText(fleet.Path "root", root)
         do! run leader "root" "access grant root * admin" |> succeeds
@@ -106,17 +106,17 @@ let private revokes (fleet: Fleet) (leader: Node) (node: Node) =
         do! untilPrints "guest" (fun () -> run node "guest" "kv get probe")
     }
 
-let private outgrown size =
+let private outgrownDiskTest size =
     onDisks $"a table outgrows a follower site of {size}: others go on, and it follows once it has shrunk" (List.replicate size 400)
     <| fun fleet disks ->
         task {
             let! leader = leaderWithTable fleet []
-            let! nodes = follow fleet leader size disks
+            let! nodes = startFollower fleet leader size disks
             do! grow leader 130
-            do! reports nodes.Head "is lagging: Disk space is short: node"
-            do! replicates leader nodes "default" "meanwhile"
-            do! gets nodes.Head "big" "kept" "before"
-            do! recoversAfterShrinking leader nodes
+            do! waitForStatus nodes.Head "is lagging: Disk space is short: node"
+            do! expectReplication leader nodes "default" "meanwhile"
+            do! waitForValue nodes.Head "big" "kept" "before"
+            do! expectRecoveryAfterShrink leader nodes
         }
 
 let private oneSmallDisk =
@@ -124,11 +124,11 @@ let private oneSmallDisk =
     <| fun fleet disks ->
         task {
             let! leader = leaderWithTable fleet []
-            let! nodes = follow fleet leader 3 disks
+            let! nodes = startFollower fleet leader 3 disks
             do! grow leader 200
-            do! replicates leader nodes.Tail "big" "meanwhile"
-            do! reports nodes[1] "node 1 is low on disk space"
-            do! recoversAfterShrinking leader nodes
+            do! expectReplication leader nodes.Tail "big" "meanwhile"
+            do! waitForStatus nodes[1] "node 1 is low on disk space"
+            do! expectRecoveryAfterShrink leader nodes
         }
 
 let private largeSnapshot =
@@ -136,13 +136,13 @@ let private largeSnapshot =
     <| fun fleet disks ->
         task {
             let! leader = leaderWithTable fleet [ "--changelog.max-count"; "5" ]
-            let! nodes = follow fleet leader 1 disks
+            let! nodes = startFollower fleet leader 1 disks
             do! nodes.Head.Stop()
             do! grow leader 300
-            nodes.Head.Launch(on disks.Head)
-            do! reports nodes.Head "does not fit on the disk of node 1"
-            do! replicates leader nodes "default" "meanwhile"
-            do! recoversAfterShrinking leader nodes
+            nodes.Head.Launch(dataDirOn disks.Head)
+            do! waitForStatus nodes.Head "does not fit on the disk of node 1"
+            do! expectReplication leader nodes "default" "meanwhile"
+            do! expectRecoveryAfterShrink leader nodes
         }
 
 /// Takes every byte, also those that the node then releases from its reserve file.
@@ -155,10 +155,10 @@ let private fillCompletely (disk: Ext4Disk) =
 
         do! hasReserve 128L
         // Two steps, because a flush that is under way when the last byte goes would stop the node.
-        Ballast(disk.Path).FillUpTo(2L * megabyte)
+        Ballast(disk.Path).FillLeaving(2L * megabyte)
         do! hasReserve 96L
-        Machine.must "sync" [ "-f"; disk.Path ] |> ignore
-        Ballast(disk.Path).FillUpTo 0L
+        Machine.runOrFail "sync" [ "-f"; disk.Path ] |> ignore
+        Ballast(disk.Path).FillLeaving 0L
     }
 
 let private filledFollower size =
@@ -166,9 +166,9 @@ let private filledFollower size =
     <| fun fleet disks ->
         task {
             let! leader = leaderWithTable fleet []
-            let! nodes = follow fleet leader size disks
+            let! nodes = startFollower fleet leader size disks
             do! grow leader 3
-            do! replicates leader nodes "default" "first"
+            do! expectReplication leader nodes "default" "first"
 
             for disk in disks do
                 do! fillCompletely disk
@@ -178,63 +178,66 @@ let private filledFollower size =
                 Expect.equal node.ExitCode (Some 0) node.Log
 
             for node, disk in List.zip nodes disks do
-                Ballast(disk.Path).FillUpTo 0L
-                node.Launch(on disk)
+                Ballast(disk.Path).FillLeaving 0L
+                node.Launch(dataDirOn disk)
 
-            do! gets nodes.Head "default" "probe" "first"
-            disks |> List.iter (fun disk -> Ballast(disk.Path).MakeRoom())
-            do! replicates leader nodes "default" "early"
+            do! waitForValue nodes.Head "default" "probe" "first"
+            disks |> List.iter (fun disk -> Ballast(disk.Path).Release())
+            do! expectReplication leader nodes "default" "early"
 
             for disk in disks do
                 do! fillCompletely disk
 
-            do! reports nodes.Head "its disk counts as full"
+            do! waitForStatus nodes.Head "its disk counts as full"
             do! leader.Run "kv put waiting late" |> succeeds
-            do! reports nodes.Head "is lagging: Disk space is short"
-            do! deletesTable leader nodes.Head
-            do! revokes fleet leader nodes.Head
-            disks |> List.iter (fun disk -> Ballast(disk.Path).MakeRoom())
+            do! waitForStatus nodes.Head "is lagging: Disk space is short"
+            do! expectTableDeletion leader nodes.Head
+            do! expectRevocation fleet leader nodes.Head
+            disks |> List.iter (fun disk -> Ballast(disk.Path).Release())
 
             for node in nodes do
-                do! gets node "default" $"""waiting --token-file {fleet.Path "root"}""" "late"
+                do! waitForValue node "default" $"""waiting --token-file {fleet.Path "root"}""" "late"
         }
 
 let private filledLeader =
     onDisks "another program fills the leader site: it refuses puts, deletes tables and revokes" [ 600 ]
     <| fun fleet disks ->
         task {
-            let! leader = leaderWithTable fleet (on disks.Head)
-            do! replicates leader [] "default" "early"
+            let! leader = leaderWithTable fleet (dataDirOn disks.Head)
+            do! expectReplication leader [] "default" "early"
             do! fillCompletely disks.Head
             do! untilPrints "Disk space is short: node 1" (fun () -> leader.Run "kv put more 1")
-            do! deletesTable leader leader
-            do! revokes fleet leader leader
+            do! expectTableDeletion leader leader
+            do! expectRevocation fleet leader leader
         }
 
 let private largeCompaction valueBytes =
     onDisks $"a compaction of {valueBytes}-byte values that does not fit is aborted, and the node goes on" [ 450 ]
     <| fun fleet disks ->
         task {
-            let! leader = fleet.Leader(on disks.Head @ [ "--disk.low-water-bytes"; "128MiB"; "--changelog.max-bytes"; "1MiB" ])
-            let draw, value = Random Seed.current, Array.zeroCreate<byte> valueBytes
-            let put () = Etcd.RequestOp(RequestPut = Etcd.PutRequest(Key = bytes $"junk/{draw.Next()}", Value = ByteString.CopyFrom value))
+            let! leader = fleet.Leader(dataDirOn disks.Head @ [ "--disk.low-water-bytes"; "128MiB"; "--changelog.max-bytes"; "1MiB" ])
+            let random, value = Random Seed.current, Array.zeroCreate<byte> valueBytes
+
+            let put () =
+                Etcd.RequestOp(RequestPut = Etcd.PutRequest(Key = bytes $"junk/{random.Next()}", Value = ByteString.CopyFrom value))
+
             let delete () = leader.Run "kv del --prefix junk/ --yes"
-            draw.NextBytes value
+            random.NextBytes value
 
             let isSuspendedAfterWrites () =
                 task {
                     for _ in 1..10 do
                         let request = Etcd.TxnRequest()
                         request.Success.AddRange [ for _ in 1 .. 1_000_000 / valueBytes -> put () ]
-                        let! status = statusOf (Etcd.KV.KVClient(leader.Etcd).TxnAsync(request, patiently ()).ResponseAsync)
+                        let! status = statusOf (Etcd.KV.KVClient(leader.Etcd).TxnAsync(request, withTestTimeout ()).ResponseAsync)
                         Expect.contains [ Grpc.Core.StatusCode.OK; Grpc.Core.StatusCode.ResourceExhausted ] status "a write"
 
                     return fleet.Log.Contains "Compactions suspended"
                 }
 
             do! until "the node suspends its compactions" isSuspendedAfterWrites
-            do! fleet.Logs "Compactions resumed"
-            Ballast(disks.Head.Path).FillUpTo(100L * megabyte)
+            do! fleet.WaitForLog "Compactions resumed"
+            Ballast(disks.Head.Path).FillLeaving(100L * megabyte)
             do! eventually "a delete is accepted" (fun reply -> reply.Code = 0) delete
             do! eventually "a put is accepted" (fun reply -> reply.Code = 0) (fun () -> leader.Run "kv put after 1")
         }
@@ -243,20 +246,26 @@ let private simulatedSites =
     onlySimulated "full sites delete tables and revoke rights, and a table catches up when its snapshot fits" (fun fleet ->
         task {
             let! leader = leaderWithTable fleet []
-            let! nodes = follow fleet leader 3 []
+            let! nodes = startFollower fleet leader 3 []
             nodes.Head.SetDiskSpace DiskSpace.Full
             do! leader.Run "kv put probe early" |> succeeds
-            do! reports nodes.Head "is lagging: Disk space is short"
+            do! waitForStatus nodes.Head "is lagging: Disk space is short"
             nodes.Head.SetDiskSpace DiskSpace.FitsSnapshots
-            do! gets nodes.Head "default" "probe" "early"
+            do! waitForValue nodes.Head "default" "probe" "early"
             nodes.Head.SetDiskSpace DiskSpace.Full
             leader.SetDiskSpace DiskSpace.Full
-            do! deletesTable leader nodes.Head
-            do! revokes fleet leader nodes.Head
+            do! expectTableDeletion leader nodes.Head
+            do! expectRevocation fleet leader nodes.Head
         })
 
 let private real =
-    [ outgrown 1; outgrown 3; oneSmallDisk; largeSnapshot; filledFollower 1; filledFollower 3; filledLeader ]
+    [ outgrownDiskTest 1
+      outgrownDiskTest 3
+      oneSmallDisk
+      largeSnapshot
+      filledFollower 1
+      filledFollower 3
+      filledLeader ]
     @ List.map largeCompaction [ 10_000; 1_000_000 ]
 
 let tests = testList "full disks" [ simulatedSites; Tier.medium (testSequenced (testList "real" real)) ]

@@ -38,7 +38,7 @@ let private sign (credentials: SigningCredentials option) (claims: Map<string, o
         .CreateToken(SecurityTokenDescriptor(Claims = Dictionary claims, SigningCredentials = Option.toObj credentials))
 
 /// An issuer, and the parts of a node that use it.
-type private Rig() =
+type private Fixture() =
     let scratch = new TemporaryDirectory()
     let stopping = new CancellationTokenSource()
     let key = newKey "first"
@@ -48,7 +48,7 @@ type private Rig() =
     member val Status = HttpStatusCode.OK with get, set
     member val Metadata = metadata url $"{url}/keys" with get, set
     member val Keys = keySet key with get, set
-    member val Fetches = 0 with get, set
+    member val FetchCount = 0 with get, set
     member val Hangs = false with get, set
     member _.Sign claims = sign (signer key) claims
 
@@ -57,39 +57,53 @@ type private Rig() =
         JsonWebTokenHandler().CreateToken(payload, (signer key).Value, Dictionary(dict [ header, value ]))
 
     /// Each call is a start of the node. The issuer answers synchronously, so the first fetch has ended when this returns.
-    member rig.Start(?issuer: string, ?nameClaim: string) =
+    member fixture.Start(?issuer: string, ?nameClaim: string) =
         let handler =
             { new HttpMessageHandler() with
                 member _.SendAsync(request, token) =
                     task {
-                        if rig.Hangs then do! Task.Delay(Timeout.Infinite, token)
+                        if fixture.Hangs then do! Task.Delay(Timeout.Infinite, token)
                         let wantsKeys = (nonNull request.RequestUri).AbsolutePath = "/keys"
-                        if wantsKeys then rig.Fetches <- rig.Fetches + 1
+                        if wantsKeys then fixture.FetchCount <- fixture.FetchCount + 1
 
                         return
-                            new HttpResponseMessage(rig.Status, Content = new StringContent(if wantsKeys then rig.Keys else rig.Metadata))
+                            new HttpResponseMessage(
+                                fixture.Status,
+                                Content = new StringContent(if wantsKeys then fixture.Keys else fixture.Metadata)
+                            )
                     } }
 
         let options = OidcOptions(Issuer = defaultArg issuer url, ClientId = "regatta", NameClaim = defaultArg nameClaim "sub")
-        let keys = IssuerKeys(options, rig.File, new IssuerClient(handler), rig.Time, NullLogger<IssuerKeys>.Instance)
+
+        let keys =
+            IssuerKeyCache(options, fixture.File, new OidcIssuerClient(handler), fixture.Time, NullLogger<IssuerKeyCache>.Instance)
+
         keys.RunAsync stopping.Token |> ignore
-        Issuers([| options |], (fun _ -> keys), rig.Time), keys
+        OidcIssuerRegistry([| options |], (fun _ -> keys), fixture.Time), keys
 
     /// Starts a node with named issuers, each with its URL and a file with its key.
-    member rig.StartNamed(issuers: (string * string * ECDsaSecurityKey) list) =
+    member fixture.StartNamed(issuers: (string * string * ECDsaSecurityKey) list) =
         let options =
             [| for name, issuer, key in issuers ->
                    let file = Path.Combine(scratch.Path, name)
                    File.WriteAllText(file, keySet key)
                    OidcOptions(Name = name, Issuer = issuer, ClientId = "regatta", KeysFile = file, GroupsClaim = "/k8s.io/namespace") |]
 
-        let keysOf (one: OidcOptions) =
-            let keys = IssuerKeys(one, one.KeysFile + ".json", IssuerClient.Create(), rig.Time, NullLogger<IssuerKeys>.Instance)
+        let keysOf (issuerOptions: OidcOptions) =
+            let keys =
+                IssuerKeyCache(
+                    issuerOptions,
+                    issuerOptions.KeysFile + ".json",
+                    OidcIssuerClient.Create(),
+                    fixture.Time,
+                    NullLogger<IssuerKeyCache>.Instance
+                )
+
             keys.RunAsync stopping.Token |> ignore
             keys.RefreshAsync().Wait()
             keys
 
-        Issuers(options, keysOf, rig.Time)
+        OidcIssuerRegistry(options, keysOf, fixture.Time)
 
     interface IDisposable with
         member _.Dispose() =
@@ -98,22 +112,22 @@ type private Rig() =
 
 let private case name body =
     testCase name (fun () ->
-        use rig = new Rig()
-        body rig)
+        use fixture = new Fixture()
+        body fixture)
 
-let private accepts (tokens: Issuers) token =
-    let caller = tokens.Read token
-    Expect.equal (caller.Name, List.ofSeq caller.Groups) ("oidc:alice", [ "oidc:a"; "oidc:b" ]) $"the caller: {caller.Problem}"
+let private accepts (tokens: OidcIssuerRegistry) token =
+    let caller = tokens.Verify token
+    Expect.equal (caller.Name, List.ofSeq caller.Groups) ("oidc:alice", [ "oidc:a"; "oidc:b" ]) $"the caller: {caller.RefusalReason}"
 
-let private refuses (tokens: Issuers) reason token =
-    let caller = tokens.Read token
-    Expect.isFalse caller.IsKnown "the caller is identified"
-    Expect.stringContains (nonNull caller.Problem) reason "the reason"
+let private refuses (tokens: OidcIssuerRegistry) reason token =
+    let caller = tokens.Verify token
+    Expect.isFalse caller.IsAuthenticated "the caller is identified"
+    Expect.stringContains (nonNull caller.RefusalReason) reason "the reason"
 
 let private unknownKey = "not signed with a key"
 
-let private badTokens: (string * string * (Rig -> string)) list =
-    let changed claim (value: obj) (rig: Rig) = rig.Sign(alice.Add(claim, value))
+let private badTokens: (string * string * (Fixture -> string)) list =
+    let changed claim (value: obj) (fixture: Fixture) = fixture.Sign(alice.Add(claim, value))
     let secret = SigningCredentials(SymmetricSecurityKey(Array.create 32 1uy, KeyId = "first"), SecurityAlgorithms.HmacSha256)
 
     [ "has expired", "has expired", changed "exp" (minutes -1.)
@@ -134,74 +148,74 @@ let private badTokens: (string * string * (Rig -> string)) list =
       "is signed with a shared secret", unknownKey, (fun _ -> sign (Some secret) alice)
       "is garbage", "not a valid JWT", (fun _ -> "a.b.c") ]
 
-let private badAnswers: (string * (Rig -> unit)) list =
-    [ "HTTP status 503", (fun rig -> rig.Status <- HttpStatusCode.ServiceUnavailable)
-      "openid-configuration is not a valid", (fun rig -> rig.Metadata <- "<html>")
-      "does not match the issuer", (fun rig -> rig.Metadata <- metadata "https://evil.example" $"{url}/keys")
-      "must be an https:// URL", (fun rig -> rig.Metadata <- metadata url "http://login.example/keys")
-      "keys is not a valid", (fun rig -> rig.Keys <- """{"keys":""")
-      "at least 2048 bits", (fun rig -> rig.Keys <- """{"keys":[{"kty":"RSA","kid":"q","n":"AA","e":"AQAB"}]}""")
-      "has no usable signing keys", (fun rig -> rig.Keys <- """{"keys":[]}""") ]
+let private badResponses: (string * (Fixture -> unit)) list =
+    [ "HTTP status 503", (fun fixture -> fixture.Status <- HttpStatusCode.ServiceUnavailable)
+      "openid-configuration is not a valid", (fun fixture -> fixture.Metadata <- "<html>")
+      "does not match the issuer", (fun fixture -> fixture.Metadata <- metadata "https://evil.example" $"{url}/keys")
+      "must be an https:// URL", (fun fixture -> fixture.Metadata <- metadata url "http://login.example/keys")
+      "keys is not a valid", (fun fixture -> fixture.Keys <- """{"keys":""")
+      "at least 2048 bits", (fun fixture -> fixture.Keys <- """{"keys":[{"kty":"RSA","kid":"q","n":"AA","e":"AQAB"}]}""")
+      "has no usable signing keys", (fun fixture -> fixture.Keys <- """{"keys":[]}""") ]
 
 let tests =
     testList
         "ID tokens"
-        [ case "a token names a user and groups until it expires, and then streams are checked again" (fun rig ->
-              let tokens, _ = rig.Start()
-              let token = rig.Sign(alice.Add("exp", minutes 1.))
+        [ case "a token names a user and groups until it expires, and then streams are checked again" (fun fixture ->
+              let tokens, _ = fixture.Start()
+              let token = fixture.Sign(alice.Add("exp", minutes 1.))
               accepts tokens token
-              Expect.isFalse (tokens.Sweep()) "before the expiry"
-              rig.Time.Advance(TimeSpan.FromMinutes 1.)
+              Expect.isFalse (tokens.EvictExpired()) "before the expiry"
+              fixture.Time.Advance(TimeSpan.FromMinutes 1.)
               refuses tokens "has expired" token
-              Expect.equal [ tokens.Sweep(); tokens.Sweep() ] [ true; false ] "after the expiry")
+              Expect.equal [ tokens.EvictExpired(); tokens.EvictExpired() ] [ true; false ] "after the expiry")
 
           for name, reason, make in badTokens do
-              case $"a token that {name} is refused" (fun rig ->
-                  let tokens, _ = rig.Start()
-                  accepts tokens (rig.Sign alice)
-                  refuses tokens reason (make rig))
+              case $"a token that {name} is refused" (fun fixture ->
+                  let tokens, _ = fixture.Start()
+                  accepts tokens (fixture.Sign alice)
+                  refuses tokens reason (make fixture))
 
-          case "an email address names a user only if the issuer says that it is verified" (fun rig ->
-              let tokens, _ = rig.Start(nameClaim = "email")
+          case "an email address names a user only if the issuer says that it is verified" (fun fixture ->
+              let tokens, _ = fixture.Start(nameClaim = "email")
               let claims = alice.Add("sub", "1").Add("email", "alice")
-              accepts tokens (rig.Sign(claims.Add("email_verified", true)))
-              refuses tokens "not verified" (rig.Sign(claims.Add("email_verified", false)))
-              refuses tokens "not verified" (rig.Sign claims))
+              accepts tokens (fixture.Sign(claims.Add("email_verified", true)))
+              refuses tokens "not verified" (fixture.Sign(claims.Add("email_verified", false)))
+              refuses tokens "not verified" (fixture.Sign claims))
 
-          case "an email address of Entra ID names a user only if the tenant owns its domain" (fun rig ->
-              let tokens, _ = rig.Start(nameClaim = "email")
+          case "an email address of Entra ID names a user only if the tenant owns its domain" (fun fixture ->
+              let tokens, _ = fixture.Start(nameClaim = "email")
               let claims = alice.Add("email", "alice")
-              accepts tokens (rig.Sign(claims.Add("xms_edov", true)))
-              accepts tokens (rig.Sign(claims.Add("xms_edov", "1")))
-              refuses tokens "not verified" (rig.Sign(claims.Add("xms_edov", false)))
-              refuses tokens "not verified" (rig.Sign(claims.Add("xms_edov", true).Add("email_verified", false))))
+              accepts tokens (fixture.Sign(claims.Add("xms_edov", true)))
+              accepts tokens (fixture.Sign(claims.Add("xms_edov", "1")))
+              refuses tokens "not verified" (fixture.Sign(claims.Add("xms_edov", false)))
+              refuses tokens "not verified" (fixture.Sign(claims.Add("xms_edov", true).Add("email_verified", false))))
 
-          case "Google may leave out its scheme, and vouches only for the email addresses that it manages" (fun rig ->
+          case "Google may leave out its scheme, and vouches only for the email addresses that it manages" (fun fixture ->
               let google = "https://accounts.google.com"
-              rig.Metadata <- metadata google $"{url}/keys"
-              let tokens, _ = rig.Start(google, "email")
+              fixture.Metadata <- metadata google $"{url}/keys"
+              let tokens, _ = fixture.Start(google, "email")
 
               for issuer in [ google; "accounts.google.com" ] do
                   let claims = alice.Add("iss", issuer).Add("email", "alice").Add("email_verified", true)
-                  accepts tokens (rig.Sign(claims.Add("hd", "example.com")))
-                  Expect.isTrue (tokens.Read(rig.Sign(claims.Add("email", "a@gmail.com"))).IsKnown) "Gmail"
-                  refuses tokens "does not manage" (rig.Sign claims))
+                  accepts tokens (fixture.Sign(claims.Add("hd", "example.com")))
+                  Expect.isTrue (tokens.Verify(fixture.Sign(claims.Add("email", "a@gmail.com"))).IsAuthenticated) "Gmail"
+                  refuses tokens "does not manage" (fixture.Sign claims))
 
-          case "each issuer has its own names, groups and keys, even if two have the same URL" (fun rig ->
+          case "each issuer has its own names, groups and keys, even if two have the same URL" (fun fixture ->
               let east, west, ci = newKey "k", newKey "k", newKey "k"
-              let tokens = rig.StartNamed [ "east", url, east; "west", url, west; "ci", "https://ci.example", ci ]
+              let tokens = fixture.StartNamed [ "east", url, east; "west", url, west; "ci", "https://ci.example", ci ]
               let pod = alice.Add("k8s.io", Dictionary(Map<string, obj> [ "namespace", "shop" ])).Add("exp", minutes 1.)
 
               for name, key in [ "east", east; "west", west ] do
-                  let caller = tokens.Read(sign (signer key) pod)
+                  let caller = tokens.Verify(sign (signer key) pod)
                   Expect.equal (caller.Name, List.ofSeq caller.Groups) ($"oidc.{name}:alice", [ $"oidc.{name}:shop" ]) name
                   refuses tokens $"{name}.client-id" (sign (signer key) (pod.Add("aud", "apiserver")))
 
               refuses tokens unknownKey (sign (signer ci) pod)
-              Expect.isEmpty (tokens.Read(sign (signer east) (pod.Add("k8s.io", "flat"))).Groups) "the groups without a nested claim"
-              Expect.equal (tokens.Describe().Issuer) "" "the issuer for people"
-              rig.Time.Advance(TimeSpan.FromMinutes 1.)
-              Expect.equal [ tokens.Sweep(); tokens.Sweep() ] [ true; false ] "after the expiry")
+              Expect.isEmpty (tokens.Verify(sign (signer east) (pod.Add("k8s.io", "flat"))).Groups) "the groups without a nested claim"
+              Expect.equal (tokens.GetSignInInfo().Issuer) "" "the issuer for people"
+              fixture.Time.Advance(TimeSpan.FromMinutes 1.)
+              Expect.equal [ tokens.EvictExpired(); tokens.EvictExpired() ] [ true; false ] "after the expiry")
 
           testCase "a certificate with the name or group of an account identifies nobody" (fun () ->
               use key = ECDsa.Create ECCurve.NamedCurves.nistP256
@@ -209,71 +223,77 @@ let tests =
               let isKnown (subject: string) =
                   let request = X509Certificates.CertificateRequest(subject, key, HashAlgorithmName.SHA256)
                   use certificate = request.CreateSelfSigned(now, now.AddDays 1.)
-                  Regatta.Server.Calls.Caller.Of(certificate).IsKnown
+                  Regatta.Server.Calls.Caller.FromCertificate(certificate).IsAuthenticated
 
               Expect.equal (List.filter isKnown [ "CN=a"; "CN=oidc:a"; "CN=a, O=oidc.ci:b" ]) [ "CN=a" ] "accepted subjects")
 
-          case "a malformed token is refused without an exception" (fun rig ->
-              let tokens, _ = rig.Start()
+          case "a malformed token is refused without an exception" (fun fixture ->
+              let tokens, _ = fixture.Start()
               let parts = [ ""; "[]"; "{"; "{}"; """{"iss":1}"""; """{"iss":{}}"""; """{"iss":"\ud800"}"""; """{"exp":1e999,"alg":[]}""" ]
               let encoded = "%" :: [ for part in parts -> Base64UrlEncoder.Encode part ]
 
               for header, payload in List.allPairs encoded encoded do
                   refuses tokens "the token" $"{header}.{payload}.AA")
 
-          case "after a rotation the first token of the new key is accepted, and cached tokens of the old key are not" (fun rig ->
-              let tokens, _ = rig.Start()
-              let old, second = rig.Sign alice, newKey "second"
+          case "after a rotation the first token of the new key is accepted, and cached tokens of the old key are not" (fun fixture ->
+              let tokens, _ = fixture.Start()
+              let old, second = fixture.Sign alice, newKey "second"
               accepts tokens old
-              rig.Keys <- keySet second
-              tokens.PrepareAsync(sign (signer second) alice).Wait()
+              fixture.Keys <- keySet second
+              tokens.RefreshKeysIfNeededAsync(sign (signer second) alice).Wait()
               accepts tokens (sign (signer second) alice)
               refuses tokens unknownKey old
-              Expect.isTrue (tokens.Sweep()) "streams are checked again"
-              rig.Hangs <- true
-              refuses (fst (rig.Start())) unknownKey old)
+              Expect.isTrue (tokens.EvictExpired()) "streams are checked again"
+              fixture.Hangs <- true
+              refuses (fst (fixture.Start())) unknownKey old)
 
-          case "a withdrawn key is refused after five minutes, although no client has the new one" (fun rig ->
-              let tokens, _ = rig.Start()
-              rig.Keys <- keySet (newKey "second")
-              rig.Time.Advance(TimeSpan.FromMinutes 5.)
-              Expect.isTrue (SpinWait.SpinUntil((fun () -> not (tokens.Read(rig.Sign alice).IsKnown)), TimeSpan.FromMinutes 1.)) "refused")
+          case "a withdrawn key is refused after five minutes, although no client has the new one" (fun fixture ->
+              let tokens, _ = fixture.Start()
+              fixture.Keys <- keySet (newKey "second")
+              fixture.Time.Advance(TimeSpan.FromMinutes 5.)
 
-          case "many tokens with unknown keys cause one fetch" (fun rig ->
-              let tokens, _ = rig.Start()
+              Expect.isTrue
+                  (SpinWait.SpinUntil((fun () -> not (tokens.Verify(fixture.Sign alice).IsAuthenticated)), TimeSpan.FromMinutes 1.))
+                  "refused")
+
+          case "many tokens with unknown keys cause one fetch" (fun fixture ->
+              let tokens, _ = fixture.Start()
 
               for id in 1..5 do
-                  tokens.PrepareAsync(sign (signer (newKey (string id))) alice).Wait()
+                  tokens.RefreshKeysIfNeededAsync(sign (signer (newKey (string id))) alice).Wait()
 
-              Expect.equal rig.Fetches 2 "with the one at the start")
+              Expect.equal fixture.FetchCount 2 "with the one at the start")
 
-          case "an issuer that hangs delays only tokens with an unknown key, by two seconds" (fun rig ->
-              rig.Start() |> ignore
-              rig.Hangs <- true
-              let tokens, keys = rig.Start()
-              let waits = List.map tokens.PrepareAsync [ rig.Sign alice; "our-own-token"; sign (signer (newKey "second")) alice ]
+          case "an issuer that hangs delays only tokens with an unknown key, by two seconds" (fun fixture ->
+              fixture.Start() |> ignore
+              fixture.Hangs <- true
+              let tokens, keys = fixture.Start()
+
+              let waits =
+                  List.map tokens.RefreshKeysIfNeededAsync [ fixture.Sign alice; "our-own-token"; sign (signer (newKey "second")) alice ]
+
               Expect.equal [ for wait in waits -> wait.IsCompleted ] [ true; true; false ] "at once"
-              rig.Time.Advance(TimeSpan.FromSeconds 2.)
+              fixture.Time.Advance(TimeSpan.FromSeconds 2.)
               waits[2].Wait()
-              Expect.isNull keys.Problem "the fetch has not ended")
+              Expect.isNull keys.LastError "the fetch has not ended")
 
-          for problem, spoil in badAnswers do
-              case $"the keys stay, also after a restart, when a fetch fails with '{problem}'" (fun rig ->
-                  let tokens, keys = rig.Start()
-                  spoil rig
+          for problem, corrupt in badResponses do
+              case $"the keys stay, also after a restart, when a fetch fails with '{problem}'" (fun fixture ->
+                  let tokens, keys = fixture.Start()
+                  corrupt fixture
                   keys.RefreshAsync().Wait()
-                  Expect.stringContains (nonNull keys.Problem) problem "the problem"
-                  accepts tokens (rig.Sign alice)
-                  accepts (fst (rig.Start())) (rig.Sign alice))
+                  Expect.stringContains (nonNull keys.LastError) problem "the problem"
+                  accepts tokens (fixture.Sign alice)
+                  accepts (fst (fixture.Start())) (fixture.Sign alice))
 
-          case "stored keys do not count for another issuer" (fun rig ->
-              rig.Start() |> ignore
-              rig.Hangs <- true
+          case "stored keys do not count for another issuer" (fun fixture ->
+              fixture.Start() |> ignore
+              fixture.Hangs <- true
               let other = "https://other.example"
-              refuses (fst (rig.Start other)) unknownKey (rig.Sign(alice.Add("iss", other))))
+              refuses (fst (fixture.Start other)) unknownKey (fixture.Sign(alice.Add("iss", other))))
 
-          case "a damaged file of keys is replaced" (fun rig ->
-              File.WriteAllText(rig.File, "{\"iss")
-              rig.Start() |> ignore
-              rig.Hangs <- true
-              accepts (fst (rig.Start())) (rig.Sign alice)) ]
+          case "a damaged file of keys is replaced" (fun fixture ->
+              File.WriteAllText(fixture.File, "{\"iss")
+              fixture.Start() |> ignore
+              fixture.Hangs <- true
+              accepts (fst (fixture.Start())) (fixture.Sign alice)) ]

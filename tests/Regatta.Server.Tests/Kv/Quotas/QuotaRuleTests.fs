@@ -40,7 +40,7 @@ let rec private randomTxn (random: Random) depth =
 
     txn [ exists ] (branch ()) (branch ())
 
-let private scanInto (counter: SizeCounter) (view: ITableView) =
+let private scanInto (counter: TableSizeCounter) (view: ITableView) =
     use _ = view
     use cursor = view.Scan(KeyRange.From(key 0))
 
@@ -55,7 +55,7 @@ let private withTable name (body: TableStore -> (TxnCommand list -> unit) -> uni
         use scratch = new TemporaryDirectory()
         use environment = new StorageEnvironment(StorageOptions(), TimeProvider.System)
         use store = TableStore.Open(scratch.Sub "table", Incarnation(Guid.NewGuid(), 1L), environment)
-        let machine = TableMachine(store, Guid.Empty)
+        let machine = TableStateMachine(store, Guid.Empty)
 
         body store (fun commands ->
             let writer = EntryWriter()
@@ -68,43 +68,47 @@ let private counting =
         let write () = apply (List.init (random.Next(1, 5)) (fun _ -> randomTxn random 2))
 
         for _ in 1..200 do
-            let counter = SizeCounter()
-            let view = store.StartCounting counter
+            let counter = TableSizeCounter()
+            let view = store.StartCountingSize counter
             write ()
             scanInto counter view |> ignore
             write ()
-            Expect.equal counter.Bytes (scanInto (SizeCounter()) (store.OpenView())) "the size")
+            Expect.equal counter.Bytes (scanInto (TableSizeCounter()) (store.OpenView())) "the size")
 
 let private missedWrite =
     withTable "a batch that began before the counter invalidates it, and a stopped counter costs batches nothing" (fun store _ ->
-        let counter = SizeCounter()
+        let counter = TableSizeCounter()
         use early = store.NewBatch()
-        store.StartCounting(counter).Dispose()
+        store.StartCountingSize(counter).Dispose()
         let applied = store.Applied
         store.Write(early, &applied)
         Expect.isTrue counter.IsInvalid "invalid"
         counter.Stop()
         use late = store.NewBatch()
-        Expect.isTrue (isNull (box late.Growth)) "not counted")
+        Expect.isTrue (isNull (box late.SizeDelta)) "not counted")
 
 let private bounds =
     withTable "no random transaction grows a table by more than its admission expects" (fun store apply ->
         let random = Random 2
-        let counter = SizeCounter()
-        store.StartCounting(counter).Dispose()
+        let counter = TableSizeCounter()
+        store.StartCountingSize(counter).Dispose()
 
         for _ in 1..3000 do
             let command = randomTxn random 2
-            let before, written, growth = counter.Bytes, WriteGrowth.Written(command, store), WriteGrowth.Of(command, store)
+            let before, written, growth = counter.Bytes, WriteGrowth.WrittenBytes(command, store), WriteGrowth.Estimate(command, store)
             apply [ command ]
-            Expect.isLessThanOrEqual (counter.Bytes - before) (List.min [ written; growth.Added; max 0L growth.Net ]) "the growth")
+
+            Expect.isLessThanOrEqual
+                (counter.Bytes - before)
+                (List.min [ written; growth.AddedBytes; max 0L growth.NetBytes ])
+                "the growth")
 
 let private sharedDelete =
     withTable "two transactions in flight cannot both use the room of one deleted key" (fun store apply ->
-        let size = TableSize(SizeCounter(), Task.CompletedTask)
-        store.StartCounting(size.Counter).Dispose()
+        let size = TableSizeTracker(TableSizeCounter(), Task.CompletedTask)
+        store.StartCountingSize(size.Counter).Dispose()
         apply [ txn [] [ put 0 100 ] [] ]
-        let move target = size.TryReserve(WriteGrowth.Of(txn [] [ delete (KeyRange.Single(key 0)); put target 100 ] [], store), 133L)
+        let move target = size.TryReserve(WriteGrowth.Estimate(txn [] [ delete (KeyRange.Single(key 0)); put target 100 ] [], store), 133L)
         let first = nonNull (move 1)
         Expect.isTrue (isNull (box (move 2))) "the second is refused"
         first.Dispose()
@@ -115,13 +119,13 @@ let private buckets =
         let now = ref 0L
 
         let rates =
-            WriteRates
+            WriteRateLimiter
                 { new TimeProvider() with
                     override _.TimestampFrequency = 1000L
                     override _.GetTimestamp() = now.Value }
 
-        let take who bytes = rates.Take(who, RateRecord(8L, 1000L), bytes).TotalSeconds
-        let admitted who = List.init 100 (fun _ -> take who 1L) |> List.filter ((=) 0.) |> List.length
+        let take identity bytes = rates.Charge(identity, RateRecord(8L, 1000L), bytes).TotalSeconds
+        let admitted identity = List.init 100 (fun _ -> take identity 1L) |> List.filter ((=) 0.) |> List.length
         Expect.equal (admitted "a", admitted "b") (9, 9) "each identity has its own burst"
         now.Value <- 500L
         Expect.equal (admitted "a") 4 "refused writes were not counted"

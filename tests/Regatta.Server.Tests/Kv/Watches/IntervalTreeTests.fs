@@ -33,13 +33,13 @@ let tests =
                     all.Add(name, range)
                     tree.Add(&range, name)
 
-                let sought, found = key (), ResizeArray()
-                tree.FindContaining(ReadOnlySpan sought, found)
-                let expected = all.Keys |> Seq.filter (fun name -> all[name].Contains(ReadOnlySpan sought))
+                let searchKey, found = key (), ResizeArray()
+                tree.FindContaining(ReadOnlySpan searchKey, found)
+                let expected = all.Keys |> Seq.filter (fun name -> all[name].Contains(ReadOnlySpan searchKey))
 
                 Expect.sequenceEqual
                     (Seq.sort found)
                     (Seq.sort expected)
-                    $"the ranges with {Convert.ToHexString sought}, seed {Seed.current}"
+                    $"the ranges with {Convert.ToHexString searchKey}, seed {Seed.current}"
 
             Expect.sequenceEqual (Seq.sort tree.Values) (Seq.sort all.Keys) $"all values, seed {Seed.current}")

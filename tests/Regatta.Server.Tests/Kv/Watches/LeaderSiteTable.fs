@@ -17,7 +17,7 @@ open Regatta.Testing.Tables
 [<Sealed>]
 type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, start: (Spec.State * Core.ChainHash * MemoryState) list) =
     let store = MemoryTableStore incarnation
-    let machine = Core.Apply.TableMachine(store, Guid.Empty)
+    let machine = Core.Apply.TableStateMachine(store, Guid.Empty)
     let states = ResizeArray<struct (Spec.State * Core.ChainHash * MemoryState)>()
     let events = Dictionary<int64, Seen list>()
     let waiting = ResizeArray<int64 * TaskCompletionSource>()
@@ -113,13 +113,13 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
         member _.Get(key, withValue) = reader.Get(key, withValue)
         member _.OpenView() = reader.OpenView()
 
-        member table.ReadChain revision =
+        member table.ReadChainHash revision =
             if revision < table.Oldest && revision < reader.Revision then
-                Core.ChainRead(false, Core.ChainHash(), table.Oldest)
+                Core.ChainHashLookup(false, Core.ChainHash(), table.Oldest)
             else
-                reader.ReadChain revision
+                reader.ReadChainHash revision
 
-        member _.Times = reader.Times
+        member _.RevisionTimes = reader.RevisionTimes
 
         member table.OpenChanges(from, parts) =
             let changes = reader.OpenChanges(from, parts)
@@ -154,11 +154,11 @@ type LeaderSiteTable private (random: Random, incarnation: Core.Incarnation, sta
         member _.ProposeAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())
         member _.WaitForCompactionAsync(_, _) = raise (NotSupportedException())
-        member _.LastQuorumContactAsync _ = raise (NotSupportedException())
+        member _.GetLastQuorumContactAsync _ = raise (NotSupportedException())
         member _.MoveLeaderAsync(_, _) = raise (NotSupportedException())
         member _.Term = 1L
         member _.LeaderNodeId = 1L
         member _.Fault = null
-        member _.Withheld = null
+        member _.UnavailableReason = null
         member _.Status = raise (NotSupportedException())
         member _.DisposeAsync() = ValueTask.CompletedTask

@@ -11,7 +11,7 @@ type Seen = { Revision: int64; Key: string; Value: string option; Created: int64
 module Seen =
     let text (bytes: ReadOnlyMemory<byte>) = Convert.ToHexString bytes.Span
 
-    let isOf (keys: Core.KeyRange) (event: Seen) = keys.Contains(ReadOnlySpan(Convert.FromHexString event.Key))
+    let isInRange (keys: Core.KeyRange) (event: Seen) = keys.Contains(ReadOnlySpan(Convert.FromHexString event.Key))
 
     let ofEvent (event: WatchEvent) =
         { Revision = event.Revision
@@ -26,7 +26,7 @@ module Seen =
 
         let parts =
             [ for part in records.Tail do
-                  if Core.Changes.ChangeCodec.IsWanted(part.Part, part.Record.Span, Core.ChangeParts.RemovedKeys) then
+                  if Core.Changes.ChangeCodec.MatchesFilter(part.Part, part.Record.Span, Core.ChangeParts.RemovedKeys) then
                       Core.Changes.ChangeCodec.ReadRemovedKeys part.Record ]
 
         let deleted key = { Revision = revision; Key = text key; Value = None; Created = 0L; Version = 0L }
@@ -47,7 +47,7 @@ module Seen =
                               deleted removed.Key ]
 
     /// Keys as a watch may ask for them, where keys are what the specification's generator makes.
-    let drawKeys (random: Random) =
+    let randomRange (random: Random) =
         let bound () = Array.init (random.Next 3) (fun _ -> byte (random.Next(97, 103)))
 
         match random.Next 4 with

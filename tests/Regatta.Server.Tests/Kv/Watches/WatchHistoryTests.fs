@@ -16,19 +16,19 @@ let private written (table: LeaderSiteTable) count =
         table.Write()
 
 /// All that a watch has to say at the moment.
-let rec private said (watch: Watch) : WatchItem list =
+let rec private drain (watch: Watch) : WatchItem list =
     match watch.Next() with
     | null -> []
     | :? WatchItem.Ended as last -> [ last ]
-    | item -> item :: said watch
+    | item -> item :: drain watch
 
 let private everything = WatchedKeys(Core.KeyRange.From(ReadOnlyMemory [| 0uy |]), false)
 
 /// A watch of all keys that has nothing to say yet.
-let private follow (watches: TableWatches) withPrevious start known =
-    let watch = watches.Watch(WatchedKeys(everything.Range, withPrevious), WatchStart(start, 0L, known), ignore)
+let private follow (watches: TableWatches) withPrevious start knownChain =
+    let watch = watches.Watch(WatchedKeys(everything.Range, withPrevious), WatchStart(start, 0L, knownChain), ignore)
     watch.Start()
-    Expect.isEmpty (said watch) $"there is nothing of revision {start} yet"
+    Expect.isEmpty (drain watch) $"there is nothing of revision {start} yet"
     watch
 
 let private endOf (items: WatchItem list) =
@@ -36,9 +36,9 @@ let private endOf (items: WatchItem list) =
     | Some(:? WatchItem.Ended as last) -> Some last.End
     | _ -> None
 
-let private isOther (ending: WatchEnd option) =
-    match ending with
-    | Some(:? WatchEnd.OtherHistory) -> true
+let private isOtherHistory (watchEnd: WatchEndReason option) =
+    match watchEnd with
+    | Some(:? WatchEndReason.OtherHistory) -> true
     | _ -> false
 
 /// A table that has come to a revision, and a fork of it that differs from there on.
@@ -55,28 +55,28 @@ let private forked seed =
 /// A table whose state can be replaced by another one.
 type private Replaceable(first: LeaderSiteTable) =
     member val Table = first with get, set
-    member private group.Now: ITableGroup = group.Table
+    member private group.Current: ITableGroup = group.Table
 
     interface ITableGroup with
-        member group.GroupId = group.Now.GroupId
-        member group.Reader = group.Now.Reader
-        member group.ReadBarrierAsync token = group.Now.ReadBarrierAsync token
-        member group.WaitForRevisionAsync(revision, token) = group.Now.WaitForRevisionAsync(revision, token)
-        member group.ProposeAsync(command, token) = group.Now.ProposeAsync(command, token)
-        member group.OpenViewAsync(revision, token) = group.Now.OpenViewAsync(revision, token)
-        member group.WaitForCompactionAsync(revision, token) = group.Now.WaitForCompactionAsync(revision, token)
-        member group.LastQuorumContactAsync token = group.Now.LastQuorumContactAsync token
-        member group.MoveLeaderAsync(node, token) = group.Now.MoveLeaderAsync(node, token)
-        member group.Term = group.Now.Term
-        member group.LeaderNodeId = group.Now.LeaderNodeId
-        member group.Fault = group.Now.Fault
-        member group.Withheld = group.Now.Withheld
-        member group.Status = group.Now.Status
-        member group.DisposeAsync() = group.Now.DisposeAsync()
+        member group.GroupId = group.Current.GroupId
+        member group.Reader = group.Current.Reader
+        member group.ReadBarrierAsync token = group.Current.ReadBarrierAsync token
+        member group.WaitForRevisionAsync(revision, token) = group.Current.WaitForRevisionAsync(revision, token)
+        member group.ProposeAsync(command, token) = group.Current.ProposeAsync(command, token)
+        member group.OpenViewAsync(revision, token) = group.Current.OpenViewAsync(revision, token)
+        member group.WaitForCompactionAsync(revision, token) = group.Current.WaitForCompactionAsync(revision, token)
+        member group.GetLastQuorumContactAsync token = group.Current.GetLastQuorumContactAsync token
+        member group.MoveLeaderAsync(node, token) = group.Current.MoveLeaderAsync(node, token)
+        member group.Term = group.Current.Term
+        member group.LeaderNodeId = group.Current.LeaderNodeId
+        member group.Fault = group.Current.Fault
+        member group.UnavailableReason = group.Current.UnavailableReason
+        member group.Status = group.Current.Status
+        member group.DisposeAsync() = group.Current.DisposeAsync()
 
-let private isReplaced (ending: WatchEnd option) =
-    match ending with
-    | Some(:? WatchEnd.Replaced) -> true
+let private isReplaced (watchEnd: WatchEndReason option) =
+    match watchEnd with
+    | Some(:? WatchEndReason.Replaced) -> true
     | _ -> false
 
 let tests =
@@ -94,7 +94,7 @@ let tests =
                           watch.Start()
 
                           Expect.equal
-                              (isOther (endOf (said watch)))
+                              (isOtherHistory (endOf (drain watch)))
                               (start > differs)
                               $"seed {seed}: from {start} on; {differs} is the first that differs"
 
@@ -112,19 +112,19 @@ let tests =
                           // Without a changelog, too.
                           if seed % 2 = 0 then fork.Oldest <- fork.Revision + 1L
                           let watches = TableWatches(fork, fork.Time)
-                          let follow start (known: Core.ChainHash) = follow watches false start (Nullable known)
+                          let follow start (knownChain: Core.ChainHash) = follow watches false start (Nullable knownChain)
                           let wrong = follow 21L (snd (table.At 20L))
                           let right = follow 21L (snd (fork.At 20L))
                           let ahead = follow 23L (snd (table.At 20L))
                           written fork 1
-                          Expect.isTrue (isOther (endOf (said wrong))) $"seed {seed}: another history"
-                          Expect.isNone (endOf (said right)) $"seed {seed}: the same history"
+                          Expect.isTrue (isOtherHistory (endOf (drain wrong))) $"seed {seed}: another history"
+                          Expect.isNone (endOf (drain right)) $"seed {seed}: the same history"
                           written fork 1
-                          Expect.isEmpty (said ahead) $"seed {seed}: nothing to compare yet"
+                          Expect.isEmpty (drain ahead) $"seed {seed}: nothing to compare yet"
                           let again = follow 23L (snd (fork.At 22L))
                           written fork 1
-                          Expect.isTrue (isOther (endOf (said ahead))) $"seed {seed}: another history"
-                          Expect.isNone (endOf (said again)) $"seed {seed}: the same history"
+                          Expect.isTrue (isOtherHistory (endOf (drain ahead))) $"seed {seed}: another history"
+                          Expect.isNone (endOf (drain again)) $"seed {seed}: the same history"
                           do! watches.DisposeAsync()
                   })
 
@@ -142,14 +142,14 @@ let tests =
                           written table 10
 
                           for watch in [ plain; replacing ] do
-                              Expect.isNonEmpty (said watch) $"seed {seed}: the first events"
+                              Expect.isNonEmpty (drain watch) $"seed {seed}: the first events"
 
                           written table 2_000
                           written fork 4_000
                           group.Table <- fork
-                          Expect.isTrue (isReplaced (endOf (said plain))) $"seed {seed}: it has to be made again"
+                          Expect.isTrue (isReplaced (endOf (drain plain))) $"seed {seed}: it has to be made again"
 
-                          match said replacing with
+                          match drain replacing with
                           | [ :? WatchItem.Ended as last ] ->
                               Expect.isTrue (isReplaced (Some last.End)) $"seed {seed}: nothing of the other one"
                           | other -> failtest $"seed {seed}: %A{other}"
@@ -163,10 +163,10 @@ let tests =
                   let watches = TableWatches(table, table.Time)
                   let first = follow watches false 21L (Nullable(snd (table.At 20L)))
                   written table 1
-                  Expect.isTrue first.IsFed "the first revision has proved its history"
+                  Expect.isTrue first.ReadsFromQueue "the first revision has proved its history"
                   let late = watches.Watch(everything, WatchStart(1L, 0L, Nullable()), ignore)
                   Expect.isTrue (late.Next() :? WatchItem.Events) "it has read the changelog"
-                  Expect.isTrue late.IsFed "it needs no pause in the writes"
+                  Expect.isTrue late.ReadsFromQueue "it needs no pause in the writes"
                   do! watches.DisposeAsync()
               })
 
@@ -175,18 +175,18 @@ let tests =
                   let table, fork = forked Seed.current
                   let group = Replaceable table
                   let watches = TableWatches(group, table.Time)
-                  let former = watches.Watch(everything, WatchStart(1L, 0L, Nullable()), ignore)
-                  former.Start()
+                  let oldWatch = watches.Watch(everything, WatchStart(1L, 0L, Nullable()), ignore)
+                  oldWatch.Start()
 
-                  match former.Next() with
+                  match oldWatch.Next() with
                   | :? WatchItem.Events as events -> Expect.equal events.Revision 20L "it has read all"
                   | other -> failtest $"%A{other}"
 
                   group.Table <- fork
                   let later = watches.Watch(everything, WatchStart(1L, 0L, Nullable()), ignore)
                   later.Start()
-                  Expect.isNone (endOf (said later)) "it is fed from the other state"
-                  Expect.isTrue (isReplaced (endOf (said former))) "it has to be made again"
+                  Expect.isNone (endOf (drain later)) "it is fed from the other state"
+                  Expect.isTrue (isReplaced (endOf (drain oldWatch))) "it has to be made again"
                   do! watches.DisposeAsync()
               })
 
@@ -195,14 +195,14 @@ let tests =
                   let table, _ = forked Seed.current
                   let group = Replaceable table
                   let watches = TableWatches(group, table.Time)
-                  let former = follow watches false 21L (Nullable())
-                  let back = table.Restore 10L
-                  group.Table <- back
+                  let oldWatch = follow watches false 21L (Nullable())
+                  let restored = table.Restore 10L
+                  group.Table <- restored
                   table.Time.Advance(TimeSpan.FromSeconds 1.0)
-                  Expect.isTrue (isReplaced (endOf (said former))) "it would wait for revision 21, and miss all before"
+                  Expect.isTrue (isReplaced (endOf (drain oldWatch))) "it would wait for revision 21, and miss all before"
                   let later = follow watches false 11L (Nullable())
-                  written back 10
-                  let isFed = said later |> List.exists (fun item -> item :? WatchItem.Events)
+                  written restored 10
+                  let isFed = drain later |> List.exists (fun item -> item :? WatchItem.Events)
                   Expect.isTrue isFed "by the state that is there"
                   do! watches.DisposeAsync()
               })
@@ -211,17 +211,17 @@ let tests =
               task {
                   let table, _ = forked Seed.current
                   let watches = TableWatches(table, table.Time)
-                  let far = follow watches false 1_000L (Nullable())
+                  let futureWatch = follow watches false 1_000L (Nullable())
                   let near = follow watches false 21L (Nullable())
-                  near.AskForProgress()
+                  near.RequestProgress()
 
-                  match said near with
+                  match drain near with
                   | [ :? WatchItem.Progress as progress ] -> Expect.equal progress.Revision 20L "it is fed"
                   | other -> failtest $"%A{other}"
 
-                  far.AskForProgress()
+                  futureWatch.RequestProgress()
 
-                  match said far with
+                  match drain futureWatch with
                   | [ :? WatchItem.Progress as progress ] ->
                       Expect.equal progress.Revision 999L "who goes on from there gets nothing that was not asked for"
                   | other -> failtest $"%A{other}"

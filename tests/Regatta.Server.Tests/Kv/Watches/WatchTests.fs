@@ -11,7 +11,7 @@ open Regatta.Testing
 
 /// What an event said of what was there before, when the changelog began at a revision.
 [<NoComparison>]
-type private Before = { Oldest: int64; Said: Core.KeyRecord | null }
+type private ReportedPrevious = { Oldest: int64; Record: Core.KeyRecord | null }
 
 /// A client of one watch, which remembers what it has had. Its node has no room for some events, and reads them again later.
 type private Client
@@ -22,15 +22,15 @@ type private Client
         start: int64,
         withPrevious: bool,
         chain: Nullable<Core.ChainHash>,
-        hasRoom: unit -> bool
+        hasCapacity: unit -> bool
     ) =
-    let had = ResizeArray<Seen * Before>()
+    let received = ResizeArray<Seen * ReportedPrevious>()
     let mutable next = start
     let mutable skip = 0
     let mutable chain = chain
     let mutable isReady = false
     let mutable watch: Watch option = None
-    let mutable ended: WatchEnd option = None
+    let mutable ended: WatchEndReason option = None
 
     let openWatch () =
         let opened = watches.Watch(WatchedKeys(keys, withPrevious), WatchStart(next, int64 skip, chain), (fun _ -> isReady <- true))
@@ -43,24 +43,24 @@ type private Client
     member _.Next = next
     member _.Ended = ended
     member _.IsReady = isReady && ended.IsNone
-    member _.Had = List.ofSeq had
+    member _.Received = List.ofSeq received
     member _.WithPrevious = withPrevious
-    member _.Wants event = Seen.isOf keys event
+    member _.Matches event = Seen.isInRange keys event
 
     member _.Read() =
         isReady <- false
 
         match watch.Value.Next() with
-        | :? WatchItem.Events as events when not (hasRoom ()) ->
-            watch <- Some(watch.Value.Again events)
+        | :? WatchItem.Events as events when not (hasCapacity ()) ->
+            watch <- Some(watch.Value.RestartFrom events)
             watch.Value.Start()
         | :? WatchItem.Events as events ->
-            had.AddRange(events.Items |> Seq.map (fun event -> Seen.ofEvent event, { Oldest = table.Oldest; Said = event.Previous }))
+            received.AddRange(events.Items |> Seq.map (fun event -> Seen.ofEvent event, { Oldest = table.Oldest; Record = event.Previous }))
 
             let sent = if events.IsComplete then events.Revision else events.Revision - 1L
             // Of what was before the first revision that it read a watch knows only what its client told it.
-            let known = if not events.IsComplete && events.Revision = next then chain else Nullable(snd (table.At sent))
-            Expect.equal events.Chain known $"the chain hash at revision {sent}"
+            let knownChain = if not events.IsComplete && events.Revision = next then chain else Nullable(snd (table.At sent))
+            Expect.equal events.Chain knownChain $"the chain hash at revision {sent}"
             chain <- events.Chain
 
             if events.IsComplete then
@@ -80,11 +80,11 @@ type private Client
         | other -> failtest $"{other}"
 
     /// Goes away, whatever was under way, and comes back where it was.
-    member _.ComeBack() =
+    member _.Reconnect() =
         watch.Value.Close()
         if ended.IsNone then openWatch ()
 
-    member _.Ask() = watch.Value.AskForProgress()
+    member _.RequestProgress() = watch.Value.RequestProgress()
 
 /// What was there before each event, by replaying all of them.
 let private withPrevious (table: LeaderSiteTable) =
@@ -95,21 +95,21 @@ let private withPrevious (table: LeaderSiteTable) =
     [ 1L .. table.Revision ] |> List.collect table.Events |> List.mapFold replace Map.empty |> fst
 
 /// For a compacted previous value only the revision is returned.
-let private gone (previous: Seen) = { previous with Value = None; Created = 0L; Version = 0L }
+let private revisionOnly (previous: Seen) = { previous with Value = None; Created = 0L; Version = 0L }
 
-let private toldBefore before =
-    match before.Said with
+let private reportedPrevious before =
+    match before.Record with
     | null -> None
-    | said ->
+    | record ->
         Some
-            { Revision = said.Header.ModRevision
-              Key = Seen.text said.Key
-              Value = if said.Header.Version > 0L then Some(Seen.text said.Value) else None
-              Created = said.Header.CreateRevision
-              Version = said.Header.Version }
+            { Revision = record.Header.ModRevision
+              Key = Seen.text record.Key
+              Value = if record.Header.Version > 0L then Some(Seen.text record.Value) else None
+              Created = record.Header.CreateRevision
+              Version = record.Header.Version }
 
 /// What a run came to.
-type private Run = { Watches: int; Events: int; TooLate: int; Kept: int; Lost: int; Large: int }
+type private RunStats = { Watches: int; Events: int; TooLate: int; Kept: int; Lost: int; Large: int }
 
 let private sum a b =
     { Watches = a.Watches + b.Watches
@@ -151,13 +151,13 @@ let private run seed =
                 let start = max 1L (random.NextInt64(table.Revision + 4L))
 
                 clients.Add(
-                    Client(table, watches, Seen.drawKeys random, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0))
+                    Client(table, watches, Seen.randomRange random, start, random.Next 2 = 0, Nullable(), (fun () -> random.Next 5 > 0))
                 )
             | draw when draw < 90 && clients.Count > 0 ->
                 let client = clients[random.Next clients.Count]
                 if client.IsReady then client.Read()
-            | draw when draw < 94 && clients.Count > 0 -> clients[random.Next clients.Count].ComeBack()
-            | draw when draw < 98 && clients.Count > 0 -> clients[random.Next clients.Count].Ask()
+            | draw when draw < 94 && clients.Count > 0 -> clients[random.Next clients.Count].Reconnect()
+            | draw when draw < 98 && clients.Count > 0 -> clients[random.Next clients.Count].RequestProgress()
             | 98 -> writeMany ()
             | 99 -> if table.Revision > 0L then table.Compact()
             | _ -> ()
@@ -167,40 +167,40 @@ let private run seed =
         let mutable kept, lost = 0, 0
 
         for client in clients do
-            client.Ask()
+            client.RequestProgress()
 
             while client.IsReady do
                 client.Read()
 
         for client in clients do
             match client.Ended with
-            | Some(:? WatchEnd.Compacted as compacted) ->
-                Expect.isLessThan client.Next compacted.Oldest $"seed {seed}: only what is not kept is refused"
+            | Some(:? WatchEndReason.Compacted as compacted) ->
+                Expect.isLessThan client.Next compacted.OldestRevision $"seed {seed}: only what is not kept is refused"
             | Some other -> failtest $"seed {seed}: {other}"
             | None -> Expect.equal client.Next (max client.Start (table.Revision + 1L)) $"seed {seed}: all was sent"
 
             let expected =
                 [ for event, previous in replacing do
-                      if event.Revision >= client.Start && event.Revision < client.Next && client.Wants event then event, previous ]
+                      if event.Revision >= client.Start && event.Revision < client.Next && client.Matches event then event, previous ]
 
-            let complete = client.Had |> List.filter (fun (event, _) -> event.Revision < client.Next)
+            let complete = client.Received |> List.filter (fun (event, _) -> event.Revision < client.Next)
             Expect.sequenceEqual (List.map fst complete) (List.map fst expected) $"seed {seed}: from {client.Start} to {client.Next}"
 
             for (event, previous), (_, before) in List.zip expected complete do
-                let known = before |> toldBefore
+                let reported = before |> reportedPrevious
                 let due = if client.WithPrevious then previous else None
 
                 match due with
-                | Some previous when previous.Revision < before.Oldest && known = Some(gone previous) -> lost <- lost + 1
+                | Some previous when previous.Revision < before.Oldest && reported = Some(revisionOnly previous) -> lost <- lost + 1
                 | _ ->
-                    Expect.equal known due $"seed {seed}: what was there before {event}"
+                    Expect.equal reported due $"seed {seed}: what was there before {event}"
                     if due.IsSome then kept <- kept + 1
 
         do! watches.DisposeAsync()
 
         return
             { Watches = clients.Count
-              Events = clients |> Seq.sumBy _.Had.Length
+              Events = clients |> Seq.sumBy _.Received.Length
               TooLate = clients |> Seq.filter _.Ended.IsSome |> Seq.length
               Kept = kept
               Lost = lost
@@ -216,8 +216,8 @@ let tests =
                   let mutable all = { Watches = 0; Events = 0; TooLate = 0; Kept = 0; Lost = 0; Large = 0 }
 
                   for seed in Seed.current .. Seed.current + count - 1 do
-                      let! one = run seed
-                      all <- sum all one
+                      let! stats = run seed
+                      all <- sum all stats
 
                   printfn
                       $"{count} runs: {all.Watches} watches, {all.Events} events, {all.TooLate} watches that came too late; {all.Kept} previous values, and {all.Lost} that were not kept; {all.Large} large revisions"

@@ -33,30 +33,30 @@ let private delta (report: SiteReport) =
     delta.Reports.Add report
     delta
 
-let private only (reports: LatestReports) = Seq.exactlyOne (reports.All().Values)
+let private singleReport (reports: HealthReportCache) = Seq.exactlyOne (reports.CopyAll().Values)
 
 let private relayed =
     testCase "the figures of a dead site grow with time, however often nodes pass its report on" (fun () ->
         let clock = Clock()
-        let nodes = [| LatestReports clock; LatestReports clock |]
+        let nodes = [| HealthReportCache clock; HealthReportCache clock |]
         let report = SiteReport(site false 0UL [], BackupAgeMs = 5UL)
         report.Stalest.Add(table State.CatchingUp 100UL)
-        nodes[0].AddAnswers(delta report, nodes[0].Now)
+        nodes[0].AddFetched(delta report, nodes[0].Uptime)
 
         for turn in 1..100 do
-            let asker = nodes[turn % 2]
-            let asked, answer = asker.Now, only nodes[1 - turn % 2]
+            let requester = nodes[turn % 2]
+            let requestedAt, answer = requester.Uptime, singleReport nodes[1 - turn % 2]
             clock.Milliseconds <- clock.Milliseconds + 600L
-            asker.AddAnswers(delta answer, asked)
+            requester.AddFetched(delta answer, requestedAt)
 
-        for aged in Array.map only nodes do
+        for aged in Array.map singleReport nodes do
             let figures = [ aged.AgeMs; aged.StalenessMs; aged.BackupAgeMs; aged.Stalest[0].Following.StalenessMs ]
             Expect.equal figures [ 60_000UL; 60_228UL; 60_005UL; 60_100UL ] "a minute later")
 
 let private delayed =
     testCase "a report's time in transit counts, or the call's timeout if it is dated by another clock" (fun () ->
         let clock = Clock()
-        let nodes = [ LatestReports clock; LatestReports clock ]
+        let nodes = [ HealthReportCache clock; HealthReportCache clock ]
         let batch = ReportBatch(Delta = ReportDelta(), NotBefore = nodes[0].ReadClock())
         batch.Delta.Reports.Add(site false 0UL [])
         clock.Milliseconds <- 700L
@@ -64,7 +64,7 @@ let private delayed =
         for node in nodes do
             node.AddPushed(batch, TimeSpan.FromSeconds 2., null) |> ignore
 
-        Expect.equal [ for node in nodes -> (only node).StalenessMs ] [ 928UL; 2228UL ] "staleness")
+        Expect.equal [ for node in nodes -> (singleReport node).StalenessMs ] [ 928UL; 2228UL ] "staleness")
 
 let private verdicts =
     let leader, follower, dead = site true 0UL [], site false 0UL [], site false 11_000UL [ Kind.Backup ]
@@ -78,11 +78,11 @@ let private verdicts =
       "the leader site is silent", follower, [ site true 11_000UL []; dead ], 60., Verdict.Unhealthy, [ Kind.SiteSilent; Kind.NoReport ]
       "the leader site has just died", cutOff, [ leader ], 60., Verdict.Unhealthy, [ Kind.LeaderSiteUnreachable; Kind.NoReport ]
       "the majority is lost", site true 0UL [ Kind.NoMajority ], [ dead ], 60., Verdict.Unhealthy, [ Kind.NoMajority; Kind.NoReport ] ]
-    |> List.map (fun (situation, own, others, uptime, verdict, kinds) ->
+    |> List.map (fun (situation, localReport, others, uptime, verdict, kinds) ->
         testCase $"the verdict is {verdict} when {situation}" (fun () ->
-            let health = Diagnosis.Of(own, others, [||], false, TimeSpan.FromSeconds uptime, Nullable())
-            let found = health.Sites |> Seq.collect _.Findings |> Seq.map _.Kind |> List.ofSeq
-            Expect.equal (health.Verdict, found) (verdict, kinds) "verdict and findings"))
+            let health = HealthDiagnosis.Evaluate(localReport, others, [||], false, TimeSpan.FromSeconds uptime, Nullable())
+            let actual = health.Sites |> Seq.collect _.Findings |> Seq.map _.Kind |> List.ofSeq
+            Expect.equal (health.Verdict, actual) (verdict, kinds) "verdict and findings"))
 
 let private replication =
     [ "are catching up but fresh", table State.CatchingUp 300UL, SiteReport(StalenessMs = 300UL), []
@@ -90,9 +90,11 @@ let private replication =
       "are stale on one node", table State.Following 300UL, SiteReport(StalenessMs = 6000UL), [ Kind.Lagging ]
       "have an unknown staleness", table State.Following 0UL, SiteReport(), [ Kind.Unchecked ]
       "are fenced", table State.Fenced 0UL, SiteReport(), [ Kind.Diverged ] ]
-    |> List.map (fun (situation, one, report, kinds) ->
+    |> List.map (fun (situation, followedTable, report, kinds) ->
         testCase $"900 tables that {situation} give the findings {kinds}" (fun () ->
-            let found = ReplicationCheck(List.replicate 900 one, TimeSpan.Zero).Judge(SiteReport(report, Tables = 900u))
-            Expect.equal [ for finding in found -> finding.Kind ] kinds "findings"))
+            let actual =
+                ReplicationHealthCheck(List.replicate 900 followedTable, TimeSpan.Zero).GetFindings(SiteReport(report, Tables = 900u))
+
+            Expect.equal [ for finding in actual -> finding.Kind ] kinds "findings"))
 
 let tests = testList "health diagnosis" ([ relayed; delayed ] @ verdicts @ replication)

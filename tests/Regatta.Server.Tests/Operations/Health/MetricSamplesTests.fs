@@ -11,8 +11,8 @@ open Regatta.Server.Kv
 
 let private started () =
     let time = FakeTimeProvider()
-    let traffic = Traffic time
-    let samples = MetricSamples(traffic, time)
+    let traffic = TrafficCounters time
+    let samples = MetricSampler(traffic, time)
     samples.Add []
     time, traffic, samples
 
@@ -21,15 +21,15 @@ let tests =
         "metric samples"
         [ testCase "rates and latency cover only the time since the previous sample" (fun () ->
               let time, traffic, samples = started ()
-              traffic.CountRead()
+              traffic.RecordRead()
 
               for seconds in [ 1.; 3. ] do
                   let write = traffic.StartWrite()
                   time.Advance(TimeSpan.FromSeconds seconds)
-                  traffic.CountWrite write
+                  traffic.RecordWrite write
 
               samples.Add []
-              time.Advance MetricSamples.Interval
+              time.Advance MetricSampler.Interval
               samples.Add []
               let busy, idle = samples.All[0], samples.All[1]
               Expect.equal (busy.ReadsPerSecond, busy.WritesPerSecond, busy.WriteLatencyMs) (0.25, 0.5, 2000.) "with calls"
@@ -39,7 +39,7 @@ let tests =
               let time, _, samples = started ()
 
               for _ in 1..500 do
-                  time.Advance MetricSamples.Interval
+                  time.Advance MetricSampler.Interval
                   samples.Add []
 
               let ages = [ for sample in samples.All -> (time.GetUtcNow().ToUnixTimeMilliseconds() - sample.TimeMs) / 1000L ]
@@ -47,7 +47,7 @@ let tests =
 
           testCase "a site that is silent or does not know its staleness is left out" (fun () ->
               let time, _, samples = started ()
-              time.Advance MetricSamples.Interval
+              time.Advance MetricSampler.Interval
 
               samples.Add
                   [ SiteReport(Name = "silent", AgeMs = 60_000UL, StalenessMs = 200UL)

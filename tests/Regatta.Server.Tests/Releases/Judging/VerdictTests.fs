@@ -21,10 +21,10 @@ let private baking (ring: string) =
     plan.Rings[1].Sites.Add "eu-*"
     let decision = Decision(Table = "t", Plan = plan, Phase = ReleasePhase.Baking, Stable = 1L, Release = 2L, Ring = ring)
     decision.Releases.Add(Release(Id = 2L))
-    let current = plan.Rings |> Seq.findIndex (fun one -> one.Name = ring)
+    let current = plan.Rings |> Seq.findIndex (fun planned -> planned.Name = ring)
 
-    for index, one in Seq.indexed plan.Rings do
-        decision.Rings.Add(RingTarget(Name = one.Name, Release = (if index <= current then 2L else 1L)))
+    for index, planned in Seq.indexed plan.Rings do
+        decision.Rings.Add(RingTarget(Name = planned.Name, Release = (if index <= current then 2L else 1L)))
 
     decision
 
@@ -45,16 +45,18 @@ let private lab = report "lab" "canary" 2L
 let private healthy = lab (TableFeedback())
 let private rejecting = lab (rejected ())
 let private aged (seconds: int) (site: SiteReport) = SiteReport(site, AgeMs = uint64 seconds * 1000UL)
-let private europe (having: int) = [ for n in 1..10 -> report $"eu-{n}" "europe" (if n <= having then 2L else 1L) (TableFeedback()) ]
+
+let private europe (updatedCount: int) =
+    [ for n in 1..10 -> report $"eu-{n}" "europe" (if n <= updatedCount then 2L else 1L) (TableFeedback()) ]
 
 /// Of ten readers, some are gone, and some have not lived with the release for the bake time yet.
-let private ofTen (gone: uint32) (young: uint32) =
+let private tenReaders (goneCount: uint32) (youngCount: uint32) =
     let feedback = TableFeedback()
-    feedback.Groups.Add(ReaderGroup(Before = 10u, Gone = gone, Present = 10u - gone, Survived = 10u - gone - young))
+    feedback.Groups.Add(ReaderGroup(Before = 10u, Gone = goneCount, Present = 10u - goneCount, Survived = 10u - goneCount - youngCount))
     feedback
 
 let private assess (decision: Decision) (sites: SiteReport list) (checks: DatedEvidence list) (now: int) =
-    Verdicts.Of(decision, Array.ofList sites, Array.ofList checks, at now, DateTimeOffset.UnixEpoch + at now, fun _ -> true)
+    ReleaseVerdictRules.Assess(decision, Array.ofList sites, Array.ofList checks, at now, DateTimeOffset.UnixEpoch + at now, fun _ -> true)
 
 let private verdicts =
     let pass, fail, unknown = ReleaseVerdict.Pass, ReleaseVerdict.Fail, ReleaseVerdict.Unknown
@@ -70,9 +72,9 @@ let private verdicts =
       "a rejection in an earlier ring", "europe", rejecting :: europe 10, fail
       "a rejection from a site that is now silent", "canary", [ aged 11 rejecting ], fail
       "a rejection of another release", "canary", [ report "lab" "canary" 1L (rejected ()) ], unknown
-      "2 of 10 watchers lost", "canary", [ lab (ofTen 2u 0u) ], pass
-      "3 of 10 watchers lost", "canary", [ lab (ofTen 3u 0u) ], fail
-      "3 of 10 watchers lost in an earlier ring", "europe", lab (ofTen 3u 0u) :: europe 10, unknown ]
+      "2 of 10 watchers lost", "canary", [ lab (tenReaders 2u 0u) ], pass
+      "3 of 10 watchers lost", "canary", [ lab (tenReaders 3u 0u) ], fail
+      "3 of 10 watchers lost in an earlier ring", "europe", lab (tenReaders 3u 0u) :: europe 10, unknown ]
     |> List.map (fun (name, ring, sites, expected) ->
         testCase $"the verdict on {name} is {expected}" (fun () ->
             Expect.equal (assess (baking ring) sites [] 0).Verdict expected "verdict"))
@@ -91,7 +93,7 @@ let private evidence =
     let limits thresholds (decision: Decision) = decision.Plan.Thresholds <- thresholds
     let rollingBack (decision: Decision) = decision.Releases[0].RollbackTo <- 1L
     let checking (decision: Decision) = decision.Plan.Checks.Add(ReleaseCheck())
-    let after sites (decision: Decision) = decision.Kept <- (assess decision sites [] 0).Kept
+    let after sites (decision: Decision) = decision.Kept <- (assess decision sites [] 0).StoredEvidence
     let silentLab (decision: Decision) = decision.Kept.SilentSites.Add "lab"
     let suspect (decision: Decision) = decision.Kept.Suspects.Add(bytes "k")
     let excused (decision: Decision) = decision.Kept.Readers.Add(ExpectedReaders(Ring = "canary", Excused = 3u))
@@ -122,14 +124,14 @@ let private evidence =
           "a check without an answer", checking, [ healthy ], "0 reading changed keys. canary Unknown: the checks have not answered"
           "a partial report", ignore, [ lab (TableFeedback(IsPartial = true)) ], "Pass, pending: waiting for a node"
           "a failed change without its readers", suspect, [ healthy ], "Unknown: a change to one of these keys has failed before"
-          "readers that the site forgot", after [ lab (ofTen 0u 0u) ], [ healthy ], "10 of 10 readers of a changed key are missing."
-          "excused readers", excused, [ lab (ofTen 3u 0u) ], "Pass: 7 reading changed keys."
-          "a strict plan", limits (ReleaseThresholds(MaxLostWatchersPercent = 0u)), [ lab (ofTen 1u 0u) ], "Fail: 1 of 10 readers"
+          "readers that the site forgot", after [ lab (tenReaders 0u 0u) ], [ healthy ], "10 of 10 readers of a changed key are missing."
+          "excused readers", excused, [ lab (tenReaders 3u 0u) ], "Pass: 7 reading changed keys."
+          "a strict plan", limits (ReleaseThresholds(MaxLostWatchersPercent = 0u)), [ lab (tenReaders 1u 0u) ], "Fail: 1 of 10 readers"
           "one lost group of two", ignore, group (ReaderGroup(Before = 1u, Gone = 1u)), "Fail: 1 of 1 readers"
           "one reader that left early", ignore, group (ReaderGroup(LeftEarly = 1u)), "Pass: 0 reading"
           "two readers that left early", ignore, group (ReaderGroup(LeftEarly = 2u)), "are missing; new readers keep leaving"
           "awaited readers", ignore, group (ReaderGroup(Awaited = 2u, LeftEarly = 1u)), "for 2 of 2 readers of a changed key."
-          "waived proof", waived, [ lab (ofTen 0u 3u) ], "Pass: 10 reading changed keys. canary Pass: none: the plan waives it"
+          "waived proof", waived, [ lab (tenReaders 0u 3u) ], "Pass: 10 reading changed keys. canary Pass: none: the plan waives it"
           "enough proof", ignore, [ healthy ], "Pass: readers that have lived with the change: 1, 1 needed."
           "young proof",
           ignore,
@@ -144,17 +146,20 @@ let private evidence =
           "a site without the release", ignore, europe 9, "missing: eu-10."
           "a silence from before the start", started -19_999L, silent "eu-0" :: europe 10, "release; silent before the start: eu-0."
           "a silence since the start", started -20_000L, silent "eu-0" :: europe 10, "10 of 11 sites"
-          "the readers of a silent site", ignore, [ aged 11 (eu "eu-1" (ofTen 0u 0u)) ], "europe Pass: 0 reading"
-          "readers at two sites", after [ eu "eu-1" (ofTen 0u 0u) ], [ eu "eu-2" (ofTen 0u 0u) ], "Unknown: 10 of 20 readers"
+          "the readers of a silent site", ignore, [ aged 11 (eu "eu-1" (tenReaders 0u 0u)) ], "europe Pass: 0 reading"
+          "readers at two sites", after [ eu "eu-1" (tenReaders 0u 0u) ], [ eu "eu-2" (tenReaders 0u 0u) ], "Unknown: 10 of 20 readers"
           "a failed change after the first ring", suspect, healthy :: europe 10, "Pass europe"
           "a rollback that an earlier ring rejects", rollingBack, [ rejecting ], "Pass europe" ]
 
     let inWorld =
         [ "a last ring without sites", ignore, [], "world Pass: there is no site to wait for."
-          "readers that move within the last ring", after (world "a" (ofTen 0u 0u)), world "b" (ofTen 0u 3u), "world Pass: 10 reading"
+          "readers that move within the last ring",
+          after (world "a" (tenReaders 0u 0u)),
+          world "b" (tenReaders 0u 3u),
+          "world Pass: 10 reading"
           "a rollback that the last ring rejects", rollingBack, world "a" (rejected ()), "Pass world Unknown" ]
 
-    let note text applies = if applies then $", %s{text}" else ""
+    let suffixIf text applies = if applies then $", %s{text}" else ""
 
     [ for ring, cases in [ "canary", inCanary; "europe", inEurope; "world", inWorld ] do
           for name, change, sites, expected in cases ->
@@ -164,13 +169,16 @@ let private evidence =
                   let found = assess decision sites [] 0
 
                   let parts =
-                      [ for one in found.Evidence -> $""" {one.Ring} {one.Verdict}{note "pending" one.IsPending}: {one.Detail}.""" ]
+                      [ for item in found.Evidence -> $""" {item.Ring} {item.Verdict}{suffixIf "pending" item.IsPending}: {item.Detail}.""" ]
 
-                  Expect.stringContains (string found.Verdict + note "held" found.IsHeld + String.concat "" parts) expected "assessment") ]
+                  Expect.stringContains
+                      (string found.Verdict + suffixIf "held" found.IsHeld + String.concat "" parts)
+                      expected
+                      "assessment") ]
 
 let private oldest =
     testCase "a ring's evidence is as old as its oldest report" (fun () ->
-        Expect.equal (assess (baking "europe") (healthy :: List.mapi aged (europe 10)) [] 60).ProvenUntil (at 51) "proven until")
+        Expect.equal (assess (baking "europe") (healthy :: List.mapi aged (europe 10)) [] 60).OldestEvidenceAt (at 51) "proven until")
 
 let private reasons =
     testCase "the reason of a judgement is a failure, else unknown evidence, else pending evidence" (fun () ->
@@ -182,19 +190,19 @@ let private reasons =
               ReleaseVerdict.Unknown, false, "ring 'r': Unknown"
               ReleaseVerdict.Fail, false, "ring 'r' failed: Fail" ] do
             judgement.Evidence.Add(Evidence(Ring = "r", Verdict = verdict, IsPending = isPending, Detail = string verdict))
-            Expect.equal (Bake.ReasonOf judgement) expected "reason")
+            Expect.equal (BakeTimer.ReasonOf judgement) expected "reason")
 
 /// Judges one report at a time, and commits the judgement as the controller does.
 type private Controller(decision: Decision) =
-    let mutable last: Bake | null = null
+    let mutable last: BakeTimer | null = null
 
-    member _.Sees(site: SiteReport, now: int, expected: BakeStep) =
+    member _.ExpectStep(site: SiteReport, now: int, expected: BakeAction) =
         let found = assess decision [ site ] [] now
-        let bake = Bake.Next(last, decision, found, at now, DateTimeOffset.UnixEpoch + at now)
+        let bake = BakeTimer.Next(last, decision, found, at now, DateTimeOffset.UnixEpoch + at now)
 
-        if bake.Step <> BakeStep.None then
+        if bake.Step <> BakeAction.None then
             decision.Judgement <- bake.Judgement
-            decision.Kept <- bake.Kept
+            decision.Kept <- bake.StoredEvidence
 
         last <- bake
         Expect.equal bake.Step expected $"the step at {now} s"
@@ -204,20 +212,20 @@ let private bake name (body: Decision -> Controller -> unit) =
     testCase name (fun () ->
         let decision = baking "canary"
         let controller = Controller decision
-        controller.Sees(healthy, 0, BakeStep.Record)
+        controller.ExpectStep(healthy, 0, BakeAction.Record)
         body decision controller)
 
 let private restartsAt (start: int) (controller: Controller) =
-    controller.Sees(healthy, start, BakeStep.Record)
-    controller.Sees(healthy, start + 59, BakeStep.None)
-    controller.Sees(healthy, start + 60, BakeStep.Pass)
+    controller.ExpectStep(healthy, start, BakeAction.Record)
+    controller.ExpectStep(healthy, start + 59, BakeAction.None)
+    controller.ExpectStep(healthy, start + 60, BakeAction.Pass)
 
 let private bakes =
     [ bake "a ring passes only by a report that was made after its bake time" (fun _ controller ->
-          controller.Sees(aged 2 healthy, 61, BakeStep.None)
-          controller.Sees(aged 2 healthy, 62, BakeStep.Pass))
+          controller.ExpectStep(aged 2 healthy, 61, BakeAction.None)
+          controller.ExpectStep(aged 2 healthy, 62, BakeAction.Pass))
       bake "an unknown verdict restarts the bake" (fun _ controller ->
-          controller.Sees(aged 11 healthy, 30, BakeStep.Record)
+          controller.ExpectStep(aged 11 healthy, 30, BakeAction.Record)
           restartsAt 40 controller)
       bake "a new controller restarts the bake" (fun decision _ -> restartsAt 70 (Controller decision))
       bake "a resume restarts the bake, even if the controller missed the pause" (fun decision controller ->
@@ -225,20 +233,20 @@ let private bakes =
           restartsAt 70 controller)
       bake "a paused release does not pass, but a failure aborts it" (fun decision controller ->
           decision.Phase <- ReleasePhase.Paused
-          controller.Sees(healthy, 70, BakeStep.None)
-          controller.Sees(rejecting, 71, BakeStep.Abort))
+          controller.ExpectStep(healthy, 70, BakeAction.None)
+          controller.ExpectStep(rejecting, 71, BakeAction.Abort))
       bake "a ring that awaits approval passes only once it is approved" (fun decision controller ->
           decision.Phase <- ReleasePhase.AwaitingApproval
-          controller.Sees(healthy, 70, BakeStep.Record)
+          controller.ExpectStep(healthy, 70, BakeAction.Record)
           decision.IsApproved <- true
-          controller.Sees(healthy, 71, BakeStep.Pass))
+          controller.ExpectStep(healthy, 71, BakeAction.Pass))
       bake "readers that came late, or a node that did not answer, delay the pass without a restart" (fun _ controller ->
-          controller.Sees(lab (ofTen 0u 3u), 60, BakeStep.Record)
-          controller.Sees(lab (TableFeedback(ofTen 3u 0u, IsPartial = true)), 61, BakeStep.None)
-          controller.Sees(lab (ofTen 0u 0u), 62, BakeStep.Pass))
+          controller.ExpectStep(lab (tenReaders 0u 3u), 60, BakeAction.Record)
+          controller.ExpectStep(lab (TableFeedback(tenReaders 3u 0u, IsPartial = true)), 61, BakeAction.None)
+          controller.ExpectStep(lab (tenReaders 0u 0u), 62, BakeAction.Pass))
       bake "a change of detail is committed at most every five seconds" (fun _ controller ->
-          controller.Sees(lab (TableFeedback(Accepted = 1u)), 4, BakeStep.None)
-          controller.Sees(lab (TableFeedback(Accepted = 1u)), 5, BakeStep.Record)) ]
+          controller.ExpectStep(lab (TableFeedback(Accepted = 1u)), 4, BakeAction.None)
+          controller.ExpectStep(lab (TableFeedback(Accepted = 1u)), 5, BakeAction.Record)) ]
 
 let private span (start: string, stop: string) = KeySpan(bytes start, bytes stop)
 
@@ -248,7 +256,7 @@ let private span (start: string, stop: string) = KeySpan(bytes start, bytes stop
 ///   ( begins a long poll      ) ends it      / abandons it      R brings the next release
 ///   ? reads      Y accepts      N rejects      U accepts without the right to reject
 let private play (plan: ReleasePlan) (before: string) (after: string) (now: int) =
-    let tally, answers, feedback = ReaderTally(), ApplicationTally(), TableFeedback()
+    let tally, answers, feedback = ReaderLivenessTracker(), ReleaseAckTracker(), TableFeedback()
     let waiting = Collections.Generic.Stack<ReaderId>()
 
     let take (step: string) =
@@ -257,26 +265,26 @@ let private play (plan: ReleasePlan) (before: string) (after: string) (now: int)
         tally.Prune time
 
         match step[0] with
-        | '+' -> tally.Open(reader, true, time)
-        | '~' -> tally.Open(reader, false, time)
-        | '-' -> tally.Close(reader, WatchEnding.Abandoned, time)
-        | '!' -> tally.Close(reader, WatchEnding.ByServer, time)
-        | '(' -> waiting.Push(tally.OpenLongPoll(reader, time, CancellationToken.None))
-        | ')' -> tally.Close(waiting.Pop(), WatchEnding.Done, time)
-        | '/' -> tally.Close(waiting.Pop(), WatchEnding.Abandoned, time)
+        | '+' -> tally.OnWatchOpened(reader, true, time)
+        | '~' -> tally.OnWatchOpened(reader, false, time)
+        | '-' -> tally.OnWatchClosed(reader, WatchCloseReason.Abandoned, time)
+        | '!' -> tally.OnWatchClosed(reader, WatchCloseReason.ByServer, time)
+        | '(' -> waiting.Push(tally.OnLongPollOpened(reader, time, CancellationToken.None))
+        | ')' -> tally.OnWatchClosed(waiting.Pop(), WatchCloseReason.Done, time)
+        | '/' -> tally.OnWatchClosed(waiting.Pop(), WatchCloseReason.Abandoned, time)
         | 'R' -> tally.BeginRelease time
-        | '?' -> tally.Read(reader, tally.IsCounting, time, CancellationToken.None)
-        | 'N' -> answers.Add(Answer("shop", "no", address, true), false) |> ignore
-        | verb -> answers.Add(Answer("shop", null, address, (verb = 'Y')), false) |> ignore
+        | '?' -> tally.RecordRead(reader, tally.IsReleaseInProgress, time, CancellationToken.None)
+        | 'N' -> answers.Add(ReleaseAck("shop", "no", address, true), false) |> ignore
+        | verb -> answers.Add(ReleaseAck("shop", null, address, (verb = 'Y')), false) |> ignore
 
     before.Split(' ', StringSplitOptions.RemoveEmptyEntries) |> Array.iter take
     tally.BeginRelease(at 0)
     answers.BeginRelease()
-    tally.IsCounting <- true
+    tally.IsReleaseInProgress <- true
     after.Split(' ', StringSplitOptions.RemoveEmptyEntries) |> Array.iter take
     tally.Prune(at now)
-    answers.Describe feedback
-    tally.Describe(feedback, Trial([| bytes "k" |], [| bytes "k" |], plan, plan.Rings[0]), answers, at now)
+    answers.WriteTo feedback
+    tally.WriteTo(feedback, ReleaseScope([| bytes "k" |], [| bytes "k" |], plan, plan.Rings[0]), answers, at now)
     feedback
 
 /// The bake time is 60 s, and a watcher may be away for 15 s. The release is judged at 100 s.
@@ -334,7 +342,7 @@ let private readers =
             let effect =
                 match found.Verdict with
                 | ReleaseVerdict.Fail -> fails
-                | ReleaseVerdict.Pass -> if found.ProvenUntil = Verdicts.Never then delays else proves
+                | ReleaseVerdict.Pass -> if found.OldestEvidenceAt = ReleaseVerdictRules.NotObserved then delays else proves
                 | _ -> if found.IsHeld then holds else lacks
 
             Expect.equal effect expected (string feedback)))
@@ -342,28 +350,28 @@ let private readers =
 let private unrelated =
     testCase "a rejection by a watcher of other keys is ignored only if it was failing before" (fun () ->
         for wasFailing, release in [ true, 0L; false, 2L ] do
-            let node, rejection = TableReaders "lab", Answer("shop", "no", "host:1", true)
-            node.Tally.Open(ReaderId("host:1", "shop", span ("x", "y"), false), true, at 0)
-            if wasFailing then node.Add(1L, rejection) |> ignore
-            node.Serve(baking "canary", "t@canary", RingState(Release = Release(Id = 2L)), at 0)
+            let node, rejection = TableFeedbackTracker "lab", ReleaseAck("shop", "no", "host:1", true)
+            node.Liveness.OnWatchOpened(ReaderId("host:1", "shop", span ("x", "y"), false), true, at 0)
+            if wasFailing then node.RecordAck(1L, rejection) |> ignore
+            node.SetServedRelease(baking "canary", "t@canary", RingState(Release = Release(Id = 2L)), at 0)
             node.SetChanges [ ValueChange(Key = bytes "k") ]
-            Expect.equal (node.Add(2L, rejection).Release) release "the release that it counts for")
+            Expect.equal (node.RecordAck(2L, rejection).Release) release "the release that it counts for")
 
 let private overridden =
     testCase "readers of a key that a hotfix overrides owe no answer and give no proof" (fun () ->
-        let node, ring = TableReaders "lab", RingState(Release = Release(Id = 2L))
-        node.Tally.Open(ReaderId("host:1", "shop", span ("k", "l"), false), true, at 0)
-        node.Tally.Open(ReaderId("host:2", "", span ("k", "l"), false), true, at 0)
+        let node, ring = TableFeedbackTracker "lab", RingState(Release = Release(Id = 2L))
+        node.Liveness.OnWatchOpened(ReaderId("host:1", "shop", span ("k", "l"), false), true, at 0)
+        node.Liveness.OnWatchOpened(ReaderId("host:2", "", span ("k", "l"), false), true, at 0)
 
         for hotfix, expected in [ 1L, (1u, 1u, 1u); 3L, (0u, 0u, 2u) ] do
             ring.Hotfixes.Add(Hotfix(Id = hotfix, Key = bytes "k"))
-            node.Serve(baking "canary", "t@canary", ring, at 0)
-            if node.NeedsChanges.HasValue then node.SetChanges [ ValueChange(Key = bytes "k") ]
-            let report = nonNull (node.Report(at 100))
+            node.SetServedRelease(baking "canary", "t@canary", ring, at 0)
+            if node.ReleaseToLoad.HasValue then node.SetChanges [ ValueChange(Key = bytes "k") ]
+            let report = nonNull (node.CreateReport(at 100))
             Expect.equal (report.Proof.Unanswered, report.Proof.Baked, report.Groups[0].Survived) expected $"after hotfix {hotfix}")
 
 let private covers =
-    let apart = [ for letter in 'a' .. 'o' -> $"{letter}1", $"{letter}2" ]
+    let disjoint = [ for letter in 'a' .. 'o' -> $"{letter}1", $"{letter}2" ]
     let long = String('k', 63)
 
     [ "nothing is empty", [], []
@@ -371,23 +379,23 @@ let private covers =
       "overlapping and nested ranges joins them", [ "a", "d"; "b", "c"; "c", "e" ], [ "a", "e" ]
       "a range without an end has no end", [ "a", "c"; "b", ""; "x", "y" ], [ "a", "" ]
       "long keys is their prefix", [ long + "a1", long + "a2" ], [ long + "a", long + "b" ]
-      "17 ranges joins the most similar ones", [ "/1", "/2"; "/3", "/4" ] @ apart, ("/1", "/4") :: apart ]
+      "17 ranges joins the most similar ones", [ "/1", "/2"; "/3", "/4" ] @ disjoint, ("/1", "/4") :: disjoint ]
     |> List.map (fun (name, ranges, expected) ->
         testCase $"the cover of {name}" (fun () ->
-            let cover = KeySpan.Cover(List.map span ranges)
+            let cover = KeySpan.CoveringRanges(List.map span ranges)
             Expect.equal [ for range in cover -> range.Start.ToStringUtf8(), range.End.ToStringUtf8() ] expected "ranges"))
 
 let private applications =
     testCase "a flood of acceptances is bounded, and neither hides nor withdraws a rejection" (fun () ->
-        let tally, feedback = ApplicationTally(), TableFeedback()
-        let add (request: AcknowledgeRequest) = tally.Add(Answer.Of(request, "host:1", true), false) |> ignore
+        let tally, feedback = ReleaseAckTracker(), TableFeedback()
+        let add (request: AcknowledgeRequest) = tally.Add(ReleaseAck.FromRequest(request, "host:1", true), false) |> ignore
 
         for n in 1..20_000 do
             add (AcknowledgeRequest(Application = string n))
 
         add (AcknowledgeRequest(Application = "1", Rejected = true, Reason = "two\nlines"))
         add (AcknowledgeRequest(Application = "1"))
-        tally.Describe feedback
+        tally.WriteTo feedback
         Expect.equal feedback (withRejection (TableFeedback(Accepted = 9_999u)) "1" "two lines") "feedback")
 
 let tests =

@@ -26,10 +26,12 @@ let private view (store: MemoryTableStore) = new StagedView(store, incarnation)
 let private apply (store: ITableStore) (command: TableCommand) =
     let writer = EntryWriter()
     writer.Append command
-    TableMachine(store, Guid.AllBitsSet).Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
 
-let private decide table (step: NextDecision -> unit) =
-    let next = NextDecision(view table, Actor("alice", "", DateTimeOffset.UnixEpoch))
+    TableStateMachine(store, Guid.AllBitsSet)
+        .Apply(ReadOnlySpan [| CommittedEntry(store.Applied.Index + 1L, 1L, writer.ToPayload(), null) |])
+
+let private decide table (step: ReleaseStateMachine -> unit) =
+    let next = ReleaseStateMachine(view table, ReleaseStepAuthor("alice", "", DateTimeOffset.UnixEpoch))
     step next
     apply table (next.ToCommand())
 
@@ -38,7 +40,7 @@ let private staged () =
     let table = MemoryTableStore incarnation
     decide table _.SetPlan("t", twoRings (), 0L)
     let ring = MemoryTableStore(incarnation, State = table.State)
-    apply ring (RingCommands.Fork(view ring, 1))
+    apply ring (RingCommands.InitializeRing(view ring, 1))
     table, ring
 
 let private update table ring =
@@ -60,7 +62,7 @@ let private lowerBreak =
         for revision in [ 2_000_000L; 1_000_000L ] do
             table.State <- initial
             recoverAt revision table ring
-            decide table _.Hotfix([ V1Ext.Hotfix(Key = bytes "k", Value = bytes (string revision)) ], 0L)
+            decide table _.ApplyHotfix([ V1Ext.Hotfix(Key = bytes "k", Value = bytes (string revision)) ], 0L)
             apply ring (update table ring)
 
         Expect.equal ((view ring).Get(bytes "k")) (bytes "1000000") "the hotfix in the ring")

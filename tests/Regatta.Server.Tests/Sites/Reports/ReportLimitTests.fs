@@ -12,17 +12,17 @@ open Regatta.Protocol.V1Ext
 open Regatta.Server.Sites
 open Regatta.Server.Sites.Reports
 
-let private stopped =
+let private frozenClock =
     { new TimeProvider() with
         override _.GetTimestamp() = 0L }
 
-let private push (latest: LatestReports) (source: ReportSource | null) (reports: SiteReport seq) =
+let private push (latest: HealthReportCache) (source: UntrustedReportSender | null) (reports: SiteReport seq) =
     let batch = ReportBatch(Delta = ReportDelta())
     batch.Delta.Reports.AddRange reports
     latest.AddPushed(batch, TimeSpan.Zero, source) |> ignore
 
-let private kept (report: SiteReport) =
-    let latest = LatestReports stopped
+let private storedReport (report: SiteReport) =
+    let latest = HealthReportCache frozenClock
     push latest null [ report ]
     Seq.tryHead latest.Stored
 
@@ -44,12 +44,12 @@ let private reportWith (path: FieldDescriptor list) (values: obj list) =
         set parent field child
         child
 
-    let report = healthy "edge"
+    let report = healthyReport "edge"
     List.iter (set (List.fold descend report (List.take (path.Length - 1) path)) (List.last path)) values
     report
 
 /// The value that takes the most memory for its size on the wire.
-let rec private costly (field: FieldDescriptor) : obj option =
+let rec private costliestValue (field: FieldDescriptor) : obj option =
     match field.FieldType with
     | FieldType.String -> Some "ab"
     | FieldType.Bytes -> Some(ByteString.CopyFromUtf8 "a")
@@ -57,7 +57,7 @@ let rec private costly (field: FieldDescriptor) : obj option =
         let message = field.MessageType.Parser.ParseFrom ByteString.Empty
 
         for inner in field.MessageType.Fields.InFieldNumberOrder() do
-            Option.iter (set message inner) (costly inner)
+            Option.iter (set message inner) (costliestValue inner)
 
         Some message
     | _ -> None
@@ -68,18 +68,18 @@ let private unknownFields = Array.concat (List.replicate 1000 [| 0xc3uy; 0x0cuy;
 let private memory =
     testCase "no list in a report takes more memory than the store counts" (fun () ->
         for path, field in List.filter (fun (_, field: FieldDescriptor) -> field.IsRepeated) fields do
-            let stored = (kept (reportWith path (List.replicate 500 (costly field).Value))).Value
+            let stored = (storedReport (reportWith path (List.replicate 500 (costliestValue field).Value))).Value
             let wire = stored.Report.ToByteArray()
             let before = GC.GetAllocatedBytesForCurrentThread()
             SiteReport.Parser.ParseFrom wire |> ignore
             let allocated = GC.GetAllocatedBytesForCurrentThread() - before
-            Expect.isLessThanOrEqual allocated stored.Bytes field.FullName)
+            Expect.isLessThanOrEqual allocated stored.MemoryBytes field.FullName)
 
 let private unknown =
     testCase "a stored report has no unknown fields at any depth" (fun () ->
         for path, field in fields do
             if field.FieldType = FieldType.Message then
-                let stored = (kept (reportWith path [ field.MessageType.Parser.ParseFrom unknownFields ])).Value
+                let stored = (storedReport (reportWith path [ field.MessageType.Parser.ParseFrom unknownFields ])).Value
                 Expect.isLessThan (stored.Report.CalculateSize()) 100 field.FullName)
 
 let private texts =
@@ -88,23 +88,23 @@ let private texts =
             // The signer's certificate is never shown.
             if field.FieldType = FieldType.String && field.Name <> "signer" then
                 for text in [ "a\027[2J"; "a\nb"; "a\u009bb"; "a\u202eb"; "a\u2028b"; "a    b"; String('a', 3000) ] do
-                    match kept (reportWith path [ text ]) with
+                    match storedReport (reportWith path [ text ]) with
                     | Some stored -> Expect.isFalse (stored.Report.ToByteString().ToStringUtf8().Contains text) field.FullName
                     | None -> Expect.contains [ "name"; "relays" ] field.Name "only a site's name makes a report invalid")
 
 let private shares =
     testCase "a sender's reports fill only its share of a small node, which still takes an honest tree of 1,000 sites" (fun () ->
         let limit = 18L <<< 20
-        let latest = LatestReports(stopped, limit)
-        let used () = latest.Stored |> Seq.sumBy _.Bytes
-        let sites count (name: int -> string) = Seq.init count (name >> healthy)
+        let latest = HealthReportCache(frozenClock, limit)
+        let used () = latest.Stored |> Seq.sumBy _.MemoryBytes
+        let sites count (name: int -> string) = Seq.init count (name >> healthyReport)
         let signed size = Seq.map (fun (site: SiteReport) -> SiteReport(site, Consent = RelayConsent(Signer = String('x', size))))
         push latest null (sites 300 (fun _ -> "one") |> signed 5000)
         Expect.isLessThanOrEqual (used ()) (limit / 8L) "one name"
-        push latest (ReportSource("edge", false)) (sites 1000 string |> signed 5000)
+        push latest (UntrustedReportSender("edge", false)) (sites 1000 string |> signed 5000)
         Expect.isLessThanOrEqual (used ()) (limit / 8L + limit / 5L) "and one edge site"
         let before = Seq.length latest.Stored
-        push latest (ReportSource("relay", true)) (sites 1000 string |> signed 2500)
+        push latest (UntrustedReportSender("relay", true)) (sites 1000 string |> signed 2500)
         Expect.equal (Seq.length latest.Stored - before) 1000 "honest sites"
         push latest null (sites 1000 string |> signed 5000)
         Expect.isLessThanOrEqual (used ()) limit "all senders")
@@ -113,8 +113,11 @@ let private announcements =
     testCase "a padded announcement is not kept or passed on" (fun () ->
         let padded = Meeting.Parser.ParseFrom unknownFields
         padded.Node <- Regatta.Protocol.Replication.SiteNode.Parser.ParseFrom unknownFields
-        Expect.isLessThan (AnnouncementStore.AnnouncementIn(padded).CalculateSize()) 100 "bytes"
+        Expect.isLessThan (EpochAnnouncementStore.ExtractAnnouncement(padded).CalculateSize()) 100 "bytes"
         padded.Signer <- String(' ', 1 <<< 20)
-        Expect.throwsT<IO.InvalidDataException> (fun () -> AnnouncementStore.AnnouncementIn padded |> ignore) "a padded certificate")
+
+        Expect.throwsT<IO.InvalidDataException>
+            (fun () -> EpochAnnouncementStore.ExtractAnnouncement padded |> ignore)
+            "a padded certificate")
 
 let tests = testList "report limits" [ memory; unknown; texts; shares; announcements ]

@@ -6,7 +6,7 @@ open Regatta.Protocol.V1Ext
 open Regatta.Replication
 
 /// The report of a healthy follower site with a new id.
-let healthy (name: string) =
+let healthyReport (name: string) =
     SiteReport(
         Id = CommandMessages.Id(Guid.NewGuid()),
         Name = name,

@@ -40,16 +40,16 @@ type private Table() =
         member _.Epoch = SiteEpoch()
         member table.Break = table.Break
 
-        member table.ReadChain revision =
+        member table.ReadChainHash revision =
             match int revision with
-            | 0 -> ChainRead(true, ChainHash(), 1L)
-            | at when at < oldest && at < table.Count -> ChainRead(false, ChainHash(), int64 oldest)
-            | at -> ChainRead(true, table.Commits[at - 1].Chain, int64 oldest)
+            | 0 -> ChainHashLookup(true, ChainHash(), 1L)
+            | at when at < oldest && at < table.Count -> ChainHashLookup(false, ChainHash(), int64 oldest)
+            | at -> ChainHashLookup(true, table.Commits[at - 1].Chain, int64 oldest)
 
         member _.Get(_, _) = raise (NotSupportedException())
         member _.OpenView() = raise (NotSupportedException())
         member _.OpenChanges(_, _) = raise (NotSupportedException())
-        member _.Times = raise (NotSupportedException())
+        member _.RevisionTimes = raise (NotSupportedException())
 
 let private group (table: Table) =
     { new ITableGroup with
@@ -57,7 +57,7 @@ let private group (table: Table) =
         member _.Reader = table
         member _.ProposeAsync(_, _) = raise (NotSupportedException())
         member _.ReadBarrierAsync _ = ValueTask<BarrierOutcome>(BarrierOutcome())
-        member _.LastQuorumContactAsync _ = raise (NotSupportedException())
+        member _.GetLastQuorumContactAsync _ = raise (NotSupportedException())
         member _.WaitForRevisionAsync(_, _) = raise (NotSupportedException())
         member _.OpenViewAsync(_, _) = raise (NotSupportedException())
         member _.WaitForCompactionAsync(_, _) = raise (NotSupportedException())
@@ -65,7 +65,7 @@ let private group (table: Table) =
         member _.Term = 1L
         member _.LeaderNodeId = 1L
         member _.Fault = null
-        member _.Withheld = null
+        member _.UnavailableReason = null
         member _.Status = raise (NotSupportedException())
         member _.DisposeAsync() = ValueTask.CompletedTask }
 
@@ -77,18 +77,18 @@ type private Node(clock: Clock) =
 
     let tables =
         let all = ServedTables()
-        all.Publish(TableSnapshot([ served ], Dictionary()))
+        all.Publish(ServedTableSet([ served ], Dictionary()))
         all
 
     member _.Table = table
     member _.Served = served
     member _.Freshness = served.Freshness
-    member val Messages = ProbeMessages(tables, history, clock) with get
+    member val Messages = WatermarkMessages(tables, history, clock) with get
 
 [<NoComparison>]
-type private Probe = { Asked: int64; mutable Answer: ProbeResponse option }
+type private Probe = { SentAt: int64; mutable Response: ProbeResponse option }
 
-type private World() =
+type private Simulation() =
     let clock = Clock()
     let mutable leader = Node clock
     let follower = Node clock
@@ -101,22 +101,22 @@ type private World() =
 
     /// The leader site's node finds out, from a heartbeat a while ago.
     let confirm (ago: int64) =
-        let own = FreshnessWatermark.Of(leader.Table, clock.Now - ago)
+        let watermark = FreshnessWatermark.TryCreate(leader.Table, clock.Now - ago)
 
-        if own.HasValue then
-            let own = own.Value
-            leader.Freshness.Confirm &own
+        if watermark.HasValue then
+            let watermark = watermark.Value
+            leader.Freshness.AddLocalWatermark &watermark
 
-    let answer (probe: Probe) = probe.Answer <- Some(leader.Messages.Known clock.Now)
+    let answer (probe: Probe) = probe.Response <- Some(leader.Messages.EncodeLatest clock.Now)
 
     let deliver (probe: Probe) =
         probes.Remove probe |> ignore
-        probe.Answer |> Option.iter (fun answer -> follower.Messages.Take(answer, probe.Asked))
+        probe.Response |> Option.iter (fun answer -> follower.Messages.Apply(answer, probe.SentAt))
 
     let isPrefix () =
         follower.Table.Count <= leader.Table.Count
         && Seq.forall2
-            (fun one other -> one.Chain = other.Chain)
+            (fun left other -> left.Chain = other.Chain)
             follower.Table.Commits
             (Seq.truncate follower.Table.Count leader.Table.Commits)
 
@@ -126,14 +126,14 @@ type private World() =
         follower.Table.Commits.AddRange leader.Table.Commits
 
     /// Older copies were put back on a majority of the follower site's nodes: this one has newer data, and gets their state.
-    let putBack revision = follower.Table.Commits.RemoveRange(revision, follower.Table.Count - revision)
+    let restoreFollower revision = follower.Table.Commits.RemoveRange(revision, follower.Table.Count - revision)
 
     let apply count =
         if isPrefix () then
             follower.Table.Commits.AddRange(leader.Table.Commits |> Seq.skip follower.Table.Count |> Seq.truncate count |> List.ofSeq)
 
     /// The leader site is restored from an older backup: its nodes start again and have no watermarks.
-    let setBack revision =
+    let restoreLeader revision =
         let before = leader.Table.Commits
         leader <- Node clock
         leader.Table.Commits.AddRange(Seq.truncate revision before)
@@ -148,20 +148,20 @@ type private World() =
         | 2
         | 3 -> commit ()
         | 4 -> confirm (int64 size * 10L)
-        | 5 -> probes.Add { Asked = clock.Now; Answer = None }
+        | 5 -> probes.Add { SentAt = clock.Now; Response = None }
         | 6 -> pick size |> Option.iter answer
         | 7 -> pick size |> Option.iter deliver
         | 8
         | 9 -> apply (size % 4)
         | 10 -> follower.Table.Compact(follower.Table.Count - size % 5)
-        | 11 when size < 30 -> setBack (leader.Table.Count - leader.Table.Count * size / 300)
+        | 11 when size < 30 -> restoreLeader (leader.Table.Count - leader.Table.Count * size / 300)
         | _ when size > 90 -> adopt ()
-        | 12 when size < 20 -> putBack (follower.Table.Count * size / 20)
+        | 12 when size < 20 -> restoreFollower (follower.Table.Count * size / 20)
         | _ -> ()
 
     /// Everything that was committed before the moment is here.
     member _.Check() =
-        let timestamp = follower.Freshness.Timestamp
+        let timestamp = follower.Freshness.FreshAsOf
 
         for revision in 1 .. leader.Table.Count do
             let commit = leader.Table.Commits[revision - 1]
@@ -178,15 +178,15 @@ type private World() =
     member _.CatchUp() =
         adopt ()
         clock.Now <- clock.Now + 2_000L
-        let asked = clock.Now
+        let probedAt = clock.Now
         confirm 50L
-        let probe = { Asked = asked; Answer = None }
+        let probe = { SentAt = probedAt; Response = None }
         answer probe
         deliver probe
 
         Expect.isGreaterThanOrEqual
-            follower.Freshness.Timestamp
-            (asked - 53L)
+            follower.Freshness.FreshAsOf
+            (probedAt - 53L)
             "as recent as it was asked for, but for the heartbeat's age and rounding"
 
 let private steps = Gen.listOf (Gen.zip (Gen.choose (0, 12)) (Gen.choose (0, 100))) |> Gen.resize 300
@@ -194,20 +194,20 @@ let private steps = Gen.listOf (Gen.zip (Gen.choose (0, 12)) (Gen.choose (0, 100
 let private shrink (steps: (int * int) list) = seq { for at in 0 .. steps.Length - 1 -> List.removeAt at steps }
 
 let private play (steps: (int * int) list) =
-    let world = World()
+    let simulation = Simulation()
 
     for what, size in steps do
-        world.Step(what, size)
-        world.Check()
+        simulation.Step(what, size)
+        simulation.Check()
 
-    world.CatchUp()
-    world.Check()
+    simulation.CatchUp()
+    simulation.Check()
 
 let private otherHistory =
     testCase "watermarks of another history are refused" (fun () ->
         let node = Node(Clock())
         let reply = ProbeResponse(HistoryId = Google.Protobuf.ByteString.CopyFrom(Array.create 16 120uy))
-        Expect.throwsT<IO.IOException> (fun () -> node.Messages.Take(reply, 0L)) "refused")
+        Expect.throwsT<IO.IOException> (fun () -> node.Messages.Apply(reply, 0L)) "refused")
 
 let private fallsBehind =
     testCase "a table that lags far behind has a bound, too" (fun () ->
@@ -218,15 +218,15 @@ let private fallsBehind =
         for revision in 1L .. 1000L do
             clock.Now <- clock.Now + 200_000L
             let watermark = FreshnessWatermark(revision, chain revision, clock.Now)
-            node.Freshness.Observe &watermark
+            node.Freshness.AddRemoteWatermark &watermark
 
-        Expect.equal node.Freshness.Timestamp TableFreshness.Unknown "nothing is here yet"
+        Expect.equal node.Freshness.FreshAsOf TableFreshness.UnknownTimestamp "nothing is here yet"
         let ages = List<int64>()
 
         for revision in 1L .. 1000L do
             node.Table.Commits.Add { Chain = chain revision; At = 0L }
-            let known = node.Freshness.Timestamp
-            if known <> TableFreshness.Unknown then ages.Add known
+            let freshAt = node.Freshness.FreshAsOf
+            if freshAt <> TableFreshness.UnknownTimestamp then ages.Add freshAt
 
         Expect.equal (Seq.last ages) clock.Now "up to date in the end"
         Expect.isGreaterThan (Seq.length (Seq.distinct ages)) 4 "and getting there by and by")
@@ -236,10 +236,10 @@ let private stopped =
     testCase "a read is repeated with a new watermark if its state became too stale meanwhile" (fun () ->
         let clock = Clock()
         let node = Node clock
-        let own = FreshnessWatermark(0L, ChainHash(), clock.Now - 20_000L)
-        node.Freshness.Confirm &own
-        let freshness = Freshness((fun _ -> true), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
-        use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
+        let watermark = FreshnessWatermark(0L, ChainHash(), clock.Now - 20_000L)
+        node.Freshness.AddLocalWatermark &watermark
+        let freshness = ReadFreshnessGate((fun _ -> true), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
+        use deadline = new CallDeadline(CallDeadlinePool(TimeSpan.FromMinutes 1.0, TimeProvider.System))
         let mutable reads = 0
 
         let read () =
@@ -247,7 +247,7 @@ let private stopped =
             if reads = 1 then clock.Now <- clock.Now + 10_000_000L
             ValueTask<int> reads
 
-        let request = Recency(ReadConsistency.Local, 0L, 50UL)
+        let request = FreshnessRequirement(ReadConsistency.Local, 0L, 50UL)
         let struct (answer, staleness) = freshness.ReadAsync(request, node.Served, deadline, read).AsTask().GetAwaiter().GetResult()
         Expect.equal answer 2 "read again"
         Expect.isLessThanOrEqual staleness.Value (TimeSpan.FromMilliseconds 50.0) "and recent enough then")
@@ -257,44 +257,46 @@ let private notAccepted =
     testCase "a site that does not accept a table's writes answers no global read, and knows no new watermark" (fun () ->
         let clock = Clock()
         let node = Node clock
-        use deadline = new CallDeadline(CallDeadlines(TimeSpan.FromMinutes 1.0, TimeProvider.System))
+        use deadline = new CallDeadline(CallDeadlinePool(TimeSpan.FromMinutes 1.0, TimeProvider.System))
 
         let read accepts consistency =
-            let freshness = Freshness((fun _ -> accepts), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
-            freshness.WaitAsync(Recency(consistency, 0L, 0UL), node.Served, deadline).AsTask().GetAwaiter().GetResult()
+            let freshness = ReadFreshnessGate((fun _ -> accepts), (fun () -> null), (fun () -> true), (fun () -> SiteEpoch()), clock)
+            freshness.WaitAsync(FreshnessRequirement(consistency, 0L, 0UL), node.Served, deadline).AsTask().GetAwaiter().GetResult()
 
         let refused =
             Expect.throwsC (fun () -> read false ReadConsistency.Global |> ignore) (fun e -> (e :?> ServerException).Error.Kind)
 
         Expect.equal refused ErrorKind.NotLeaderSite "another site may have newer writes"
-        Expect.equal (read false ReadConsistency.Site) TableFreshness.Unknown "linearizable in this site, and no more"
+        Expect.equal (read false ReadConsistency.Site) TableFreshness.UnknownTimestamp "linearizable in this site, and no more"
         Expect.equal (read true ReadConsistency.Global) clock.Now "it has everything")
 
 let private replaced =
     testCase "watermarks of a replaced leader site do not count, before or after the history break" (fun () ->
         let clock = Clock()
         let node = Node clock
-        let home, east = Guid(Array.create 16 1uy), Guid(Array.create 16 2uy)
+        let homeSite, east = Guid(Array.create 16 1uy), Guid(Array.create 16 2uy)
 
         let isKnownIn (latest: SiteEpoch) =
-            Freshness((fun _ -> false), (fun () -> null), (fun () -> true), (fun () -> latest), clock).Staleness(node.Served).HasValue
+            ReadFreshnessGate((fun _ -> false), (fun () -> null), (fun () -> true), (fun () -> latest), clock)
+                .Staleness(node.Served)
+                .HasValue
 
-        let former = FreshnessWatermark(0L, ChainHash(), clock.Now)
-        node.Freshness.Confirm &former
-        Expect.isTrue (isKnownIn (SiteEpoch(1L, east, home))) "after a handover"
+        let previous = FreshnessWatermark(0L, ChainHash(), clock.Now)
+        node.Freshness.AddLocalWatermark &previous
+        Expect.isTrue (isKnownIn (SiteEpoch(1L, east, homeSite))) "after a handover"
         Expect.isFalse (isKnownIn (SiteEpoch(1L, east, east))) "after a forced promotion"
-        Expect.isFalse (isKnownIn (SiteEpoch(2L, home, east))) "after a missed epoch"
+        Expect.isFalse (isKnownIn (SiteEpoch(2L, homeSite, east))) "after a missed epoch"
 
         node.Table.Commits.Add { Chain = ChainHash UInt128.One; At = 0L }
         node.Table.Break <- HistoryBreak(1L, 0L, 0L)
-        Expect.equal node.Freshness.Timestamp TableFreshness.Unknown "after the break"
-        Expect.isTrue node.Freshness.HasMatched "a relay may still send snapshots"
-        node.Freshness.Observe &former
-        node.Freshness.Confirm &former
-        Expect.equal node.Freshness.Timestamp TableFreshness.Unknown "the same watermark again"
+        Expect.equal node.Freshness.FreshAsOf TableFreshness.UnknownTimestamp "after the break"
+        Expect.isTrue node.Freshness.IsHistoryVerified "a relay may still send snapshots"
+        node.Freshness.AddRemoteWatermark &previous
+        node.Freshness.AddLocalWatermark &previous
+        Expect.equal node.Freshness.FreshAsOf TableFreshness.UnknownTimestamp "the same watermark again"
         let next = FreshnessWatermark(1L, ChainHash UInt128.One, clock.Now - 1L)
-        node.Freshness.Observe &next
-        Expect.equal node.Freshness.Timestamp next.Timestamp "an earlier watermark of the successor")
+        node.Freshness.AddRemoteWatermark &next
+        Expect.equal node.Freshness.FreshAsOf next.Timestamp "an earlier watermark of the successor")
 
 let tests =
     testList

@@ -11,12 +11,12 @@ open Regatta.Core.Queries
 open Regatta.Node
 
 /// A read of several time slices with a given action in each.
-let private readAs isLarge (scheduler: ReadScheduler) count (inTurn: int -> unit) token =
+let private readAs isLarge (scheduler: ReadScheduler) count (onSlice: int -> unit) token =
     let mutable turn = 0
 
     let advance (_: int64) =
         turn <- turn + 1
-        inTurn turn
+        onSlice turn
         turn = count
 
     scheduler.RunAsync(advance, isLarge, token).AsTask()
@@ -26,17 +26,17 @@ let private read scheduler = readAs false scheduler
 let private signal () = TaskCompletionSource TaskCreationOptions.RunContinuationsAsynchronously
 
 /// A long read that has the only turn until it is let go.
-let private hold (scheduler: ReadScheduler) =
-    let holds = signal ()
+let private startBlockingRead (scheduler: ReadScheduler) =
+    let started = signal ()
     let release = new ManualResetEventSlim()
 
-    let inTurn turn =
+    let onSlice turn =
         if turn = 2 then
-            holds.SetResult()
+            started.SetResult()
             release.Wait()
 
-    let running = read scheduler 3 inTurn CancellationToken.None
-    holds.Task, release, running
+    let running = read scheduler 3 onSlice CancellationToken.None
+    started.Task, release, running
 
 let tests =
     testList
@@ -44,8 +44,8 @@ let tests =
         [ Nodes.test "a short read completes while a long one has the only slot" (fun () ->
               task {
                   let scheduler = ReadScheduler 1
-                  let holds, release, running = hold scheduler
-                  do! holds
+                  let started, release, running = startBlockingRead scheduler
+                  do! started
                   do! read scheduler 1 ignore CancellationToken.None
                   Expect.isFalse running.IsCompleted "the long one is still at it"
                   release.Set()
@@ -59,9 +59,9 @@ let tests =
 
                   let start isCount =
                       let reader =
-                          { new IAnswerReader<int> with
+                          { new IIncrementalQuery<int> with
                               member _.Advance _ = not isCount
-                              member _.Take() = 0
+                              member _.TakeResult() = 0
                               member _.Dispose() = () }
 
                       scheduler.ReadAsync((fun () -> reader), true, isCount, stop.Token).AsTask()
@@ -76,8 +76,8 @@ let tests =
           Nodes.test "a long read that is cancelled while it waits for its turn ends, and others get the turn" (fun () ->
               task {
                   let scheduler = ReadScheduler 1
-                  let holds, release, running = hold scheduler
-                  do! holds
+                  let started, release, running = startBlockingRead scheduler
+                  do! started
                   use caller = new CancellationTokenSource()
                   let mutable last = 0
                   let waiting = read scheduler 5 (fun turn -> last <- turn) caller.Token
@@ -93,8 +93,8 @@ let tests =
           Nodes.test "an expensive request waits for a turn before it starts" (fun () ->
               task {
                   let scheduler = ReadScheduler 1
-                  let holds, release, running = hold scheduler
-                  do! holds
+                  let started, release, running = startBlockingRead scheduler
+                  do! started
                   let mutable begun = false
                   let large = readAs true scheduler 1 (fun _ -> begun <- true) CancellationToken.None
                   Expect.isFalse begun "not yet"
@@ -107,8 +107,8 @@ let tests =
               task {
                   let scheduler = ReadScheduler 1
                   let order = Collections.Concurrent.ConcurrentQueue<int>()
-                  let holds, release, running = hold scheduler
-                  do! holds
+                  let started, release, running = startBlockingRead scheduler
+                  do! started
 
                   let all =
                       [ for reader in 1..3 -> read scheduler 4 (fun turn -> if turn > 1 then order.Enqueue reader) CancellationToken.None ]
@@ -127,17 +127,17 @@ let tests =
                   let openReader () =
                       Interlocked.Increment held |> ignore
 
-                      { new IAnswerReader<int> with
+                      { new IIncrementalQuery<int> with
                           member _.Advance _ = isDone.Value
-                          member _.Take() = 1
+                          member _.TakeResult() = 1
                         interface IDisposable with
                             member _.Dispose() = Interlocked.Decrement held |> ignore }
 
                   let reads = [ for _ in 1..40 -> scheduler.ReadAsync(openReader, false, CancellationToken.None).AsTask() ]
-                  let most = held.Value
+                  let peak = held.Value
                   isDone.Value <- true
                   let! answers = Task.WhenAll reads
-                  Expect.equal most 16 "readers that are open while all wait"
+                  Expect.equal peak 16 "readers that are open while all wait"
                   Expect.equal (Array.sum answers) 40 "answers"
                   Expect.equal held.Value 0 "readers that are open at the end"
               }) ]

@@ -30,8 +30,10 @@ let private serve (node: RunningNode) (time: TimeProvider) requests (write: Watc
                 member _.WriteAsync message = write message
                 member _.WriteAsync(message, _) = write message }
 
-        use watches = node.PartWith<WatchHub>(time)
-        return! Status.ofCall (watches.RunAsync(GrpcCall.Of(direct ()), V1WatchClient(requests, writer), CancellationToken.None))
+        use watches = node.CreateService<WatchHub>(time)
+
+        return!
+            Status.ofCall (watches.RunAsync(IncomingGrpcCall.Of(direct ()), V1WatchStreamAdapter(requests, writer), CancellationToken.None))
     }
 
 let private createdFirst =
@@ -57,10 +59,10 @@ let private createdFirst =
                     else
                         raise (RpcException(Status(StatusCode.Aborted, $"created: {message.Created}")))
 
-                let serving = serve node time requests write
+                let streamTask = serve node time requests write
                 time.Advance(TimeSpan.FromMinutes 1.)
                 reads.SetResult()
-                let! status = serving
+                let! status = streamTask
                 Expect.equal status.Detail "created: True" "the first message"
             }))
 
@@ -97,7 +99,7 @@ let private endings =
                       let! _ = node.Put("t", "k", $"{number}")
                       ()
 
-                  do! keepsFrom node 2UL
+                  do! waitForCompaction node 2UL
                   use stream = watching node
                   do! stream.Create(Watching.all 1L "t" 1UL)
                   let! _ = created stream
@@ -114,7 +116,7 @@ let private endings =
                   do! stream.Create(Watching.all 1L "t" 3UL)
                   let! _ = created stream
                   let! events = stream.Events 1
-                  Expect.equal (events |> List.map Watching.short) [ 3L, "k", Some "3" ] "from there on"
+                  Expect.equal (events |> List.map Watching.summary) [ 3L, "k", Some "3" ] "from there on"
               }))
 
       Nodes.test "a deleted table's watches end, and do not continue on a recreated table" (fun () ->
@@ -184,7 +186,7 @@ let private endings =
                           member _.Current = raise (NotSupportedException())
                           member _.MoveNext _ = Task.FromException<bool>(IO.IOException "The client reset the request stream.") }
 
-                  let! status = serve node TimeProvider.System (GuardedReader(reset, direct ())) (fun _ -> Task.CompletedTask)
+                  let! status = serve node TimeProvider.System (ErrorMappingStreamReader(reset, direct ())) (fun _ -> Task.CompletedTask)
                   Expect.equal status.StatusCode StatusCode.Cancelled "not a fault of the node"
               }))
 

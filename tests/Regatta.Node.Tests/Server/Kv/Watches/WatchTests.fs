@@ -52,15 +52,15 @@ let private changes =
                   let! first = created stream
                   Expect.equal (first.WatchId, first.Header.Revision) (7L, 0UL) "its first message"
                   Expect.equal first.HistoryId.Length 16 "the table's incarnation"
-                  let! past = stream.Through 3UL
+                  let! past = stream.ReadThrough 3UL
                   let expected = [ 1L, "a", Some "1"; 2L, "a", Some "2"; 3L, "b", Some "3"; 3L, "a", None; 3L, "a", Some "4" ]
-                  Expect.equal (Watching.shorts past) expected "the past"
+                  Expect.equal (Watching.summaries past) expected "the past"
                   let! _ = node.Clients.Kv.DeleteRangeAsync(DeleteRangeRequest(Table = t, Key = Bytes.text "none"))
                   let! _ = node.Put("t", "b", "5")
                   let! _ = node.Clients.Kv.DeleteRangeAsync(DeleteRangeRequest(Table = t, Key = Bytes.text "b"))
-                  let! news = stream.Events 2
-                  Expect.equal (news |> List.map Watching.short) [ 5L, "b", Some "5"; 6L, "b", None ] "the news"
-                  let kv = news[0].Kv
+                  let! newEvents = stream.Events 2
+                  Expect.equal (newEvents |> List.map Watching.summary) [ 5L, "b", Some "5"; 6L, "b", None ] "the news"
+                  let kv = newEvents[0].Kv
                   Expect.equal (kv.CreateRevision, kv.ModRevision, kv.Version) (3L, 5L, 2L) "revisions of the key"
               }))
 
@@ -98,7 +98,7 @@ let private changes =
                   while events < 2 + 4 + 4 + 1 do
                       let! message = stream.Next()
                       let before = if seen.ContainsKey message.WatchId then seen[message.WatchId] else []
-                      seen[message.WatchId] <- before @ Watching.shorts [ message ]
+                      seen[message.WatchId] <- before @ Watching.summaries [ message ]
                       events <- events + message.Events.Count
 
                   Expect.equal seen[1L] [ 2L, "b", Some "b"; 5L, "b", None ] "one key"
@@ -123,7 +123,7 @@ let private changes =
                       ()
 
                   let! events = stream.Events 4
-                  let values = events |> List.map Watching.short |> List.sort
+                  let values = events |> List.map Watching.summary |> List.sort
                   Expect.equal values (List.sort [ 2L, "k", Some "2"; 3L, "k", Some "3"; 4L, "k", Some "4"; 4L, "k", Some "4" ]) "both"
               }))
 
@@ -194,11 +194,11 @@ let private changes =
                   use stream = watching node
                   do! stream.Create(Watching.all 1L "t" revision)
                   let! _ = created stream
-                  let! messages = stream.Through revision
+                  let! messages = stream.ReadThrough revision
 
                   let names messages =
                       messages
-                      |> Watching.shorts
+                      |> Watching.summaries
                       |> List.map (fun (at, key, _) ->
                           Expect.equal at (int64 revision) "its revision"
                           key)
@@ -211,20 +211,20 @@ let private changes =
                   again.SkipEvents <- uint64 skip
                   do! stream.Create again
                   let! _ = created stream
-                  let! rest = stream.Through revision
+                  let! rest = stream.ReadThrough revision
                   Expect.equal (names rest) (List.skip skip expected) "the rest"
                   // In its middle the history up to the revision before is what is compared, whatever the watch did until then.
-                  let! told = live.Through revision
-                  let middle = told |> List.find (fun message -> message.More && message.Header.Revision = revision)
-                  let had = middle.Events |> Seq.filter (fun event -> event.Kv.ModRevision = int64 revision) |> Seq.length
+                  let! messages = live.ReadThrough revision
+                  let middle = messages |> List.find (fun message -> message.More && message.Header.Revision = revision)
+                  let receivedCount = middle.Events |> Seq.filter (fun event -> event.Kv.ModRevision = int64 revision) |> Seq.length
                   again.WatchId <- 3L
-                  again.SkipEvents <- uint64 had
+                  again.SkipEvents <- uint64 receivedCount
                   again.ChainHash <- middle.ChainHash
                   Expect.equal again.ChainHash.Length 16 "the hash is known"
                   do! stream.Create again
                   let! _ = created stream
-                  let! rest = stream.Through revision
-                  Expect.equal (names rest) (List.skip had expected) "the rest, with the hash"
+                  let! rest = stream.ReadThrough revision
+                  Expect.equal (names rest) (List.skip receivedCount expected) "the rest, with the hash"
               }))
 
       Nodes.test
@@ -240,11 +240,11 @@ let private changes =
                           ()
 
                       let! revision = txn node [ put "k0" "small"; delete "k" "l"; put "k0" "new" ]
-                      let own = int64 revision
+                      let currentRevision = int64 revision
 
                       let expected =
                           [ "k0", Some(1L, "k0" + large)
-                            "k0", Some(own, "small")
+                            "k0", Some(currentRevision, "small")
                             for number in 1..9 do
                                 $"k{number}", Some(int64 number + 1L, $"k{number}{large}")
                             "k0", None ]
@@ -264,7 +264,7 @@ let private changes =
                       use stream = watching node
                       do! stream.Create request
                       let! _ = created stream
-                      let! messages = stream.Through revision
+                      let! messages = stream.ReadThrough revision
                       Expect.equal (before messages) expected "all, in order"
                       Expect.isGreaterThan messages.Length 3 "in pieces"
                       Expect.all messages (fun message -> message.CalculateSize() < 400_000) "of bounded size"
@@ -274,11 +274,11 @@ let private changes =
                       again.SkipEvents <- uint64 skip
                       do! stream.Create again
                       let! _ = created stream
-                      let! rest = stream.Through revision
+                      let! rest = stream.ReadThrough revision
                       Expect.equal (before rest) (List.skip skip expected) "the rest"
                       do! stream.Create(Watching.all 3L "t" revision)
                       let! _ = created stream
-                      let! plain = stream.Through revision
+                      let! plain = stream.ReadThrough revision
                       Expect.all (before plain) (fun (_, previous) -> previous.IsNone) "only if it is asked for"
                   }))
 
@@ -310,7 +310,7 @@ let private changes =
                           ()
 
                       let! events = stream.Events 3
-                      seen.AddRange(events |> List.map Watching.short)
+                      seen.AddRange(events |> List.map Watching.summary)
 
                   let revisions = seen |> Seq.map (fun (revision, _, _) -> revision) |> List.ofSeq
                   Expect.equal revisions [ 1L .. int64 seen.Count ] "each once, in order"

@@ -15,7 +15,7 @@ let private t = Bytes.text "t"
 type private State = Following.Types.State
 
 /// A leader site that keeps three revisions, and a table that has gone on beyond them.
-let private farAhead (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
+let private withLeaderFarAhead (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
     using [ "changelog.max-count", "3" ] (fun leader relay follower ->
         task {
             let! revision = leader.Put("t", "first", "one")
@@ -28,27 +28,27 @@ let private farAhead (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
 
             let! _ = leader.Clients.Kv.DeleteRangeAsync(DeleteRangeRequest(Table = t, Key = Bytes.text "first"))
 
-            do! keepsFrom leader 40UL
+            do! waitForCompaction leader 40UL
 
             do! body leader relay follower
         })
 
-let private sameHash (leader: RunningNode) (follower: RunningNode) revision =
+let private expectSameHash (leader: RunningNode) (follower: RunningNode) revision =
     task {
         let! _ = read follower "t" "k50" revision
-        let! here = hash follower "t"
-        let! there = hash leader "t"
-        Expect.equal here there "revision, content and history"
+        let! followerHash = hash follower "t"
+        let! leaderHash = hash leader "t"
+        Expect.equal followerHash leaderHash "revision, content and history"
     }
 
 let private snapshots =
     [ Nodes.test "catches up from a snapshot, and continues to follow" (fun () ->
-          farAhead (fun leader relay follower ->
+          withLeaderFarAhead (fun leader relay follower ->
               task {
-                  relay.LeadTo(portOf leader)
-                  do! sameHash leader follower 52UL
-                  let! gone = follower.Get("t", "first")
-                  Expect.equal gone None "what was deleted meanwhile"
+                  relay.ForwardTo(portOf leader)
+                  do! expectSameHash leader follower 52UL
+                  let! deleted = follower.Get("t", "first")
+                  Expect.equal deleted None "what was deleted meanwhile"
                   let! revision = leader.Put("t", "k50", "later")
                   let! later = read follower "t" "k50" revision
                   Expect.equal later (Some "later") "followed"
@@ -57,27 +57,27 @@ let private snapshots =
               }))
 
       Nodes.test "starts from a snapshot if the changelog was compacted, and uses another one after the next long absence" (fun () ->
-          farAhead (fun leader _ _ ->
+          withLeaderFarAhead (fun leader _ _ ->
               task {
-                  use away = new Scratch()
+                  use followerDir = new Scratch()
                   let address = string leader.Node.ReplicationAddress
-                  let! follower = start away.Path address []
-                  do! sameHash leader follower 52UL
+                  let! follower = start followerDir.Path address []
+                  do! expectSameHash leader follower 52UL
                   do! (follower :> IAsyncDisposable).DisposeAsync()
 
                   for number in 1..50 do
                       let! _ = leader.Put("t", $"k{number}", "again")
                       ()
 
-                  do! keepsFrom leader 90UL
+                  do! waitForCompaction leader 90UL
 
-                  use! again = start away.Path address []
-                  do! sameHash leader again 102UL
+                  use! again = start followerDir.Path address []
+                  do! expectSameHash leader again 102UL
 
                   let! swept =
                       until (fun () ->
                           task {
-                              let found = Directory.GetDirectories(Path.Combine(away.Path, "tables", "10001"))
+                              let found = Directory.GetDirectories(Path.Combine(followerDir.Path, "tables", "10001"))
                               return if found.Length = 1 then Some found else None
                           })
 
@@ -87,37 +87,37 @@ let private snapshots =
 
       Nodes.test "gets the snapshot from another node of the leader site if the first one's files are damaged" (fun () ->
           task {
-              use home = new Scratch()
+              use leaderDir = new Scratch()
               use twin = new Scratch()
-              use away = new Scratch()
+              use followerDir = new Scratch()
               let settings = [ "changelog.max-count", "3" ]
-              let! leader = Nodes.start home.Path ([ "tables.names", "t" ] @ settings)
+              let! leader = Nodes.start leaderDir.Path ([ "tables.names", "t" ] @ settings)
 
               for number in 1..50 do
                   let! _ = leader.Put("t", $"k{number}", "v")
                   ()
 
-              do! keepsFrom leader 40UL
+              do! waitForCompaction leader 40UL
               do! (leader :> IAsyncDisposable).DisposeAsync()
               Directory.CreateDirectory twin.Path |> ignore
-              copy home.Path twin.Path
-              use! damaged = Nodes.start home.Path settings
-              use! whole = Nodes.start twin.Path settings
+              copy leaderDir.Path twin.Path
+              use! damaged = Nodes.start leaderDir.Path settings
+              use! intact = Nodes.start twin.Path settings
               damaged.Host.FilesDamaged <- true
               // Until the other one was asked: whom a node asks first is not said.
-              whole.Host.FilesDamaged <- true
-              let addresses = $"{whole.Node.ReplicationAddress},{damaged.Node.ReplicationAddress}"
-              use! follower = start away.Path addresses []
+              intact.Host.FilesDamaged <- true
+              let addresses = $"{intact.Node.ReplicationAddress},{damaged.Node.ReplicationAddress}"
+              use! follower = start followerDir.Path addresses []
 
-              while damaged.Host.FilesAsked = 0 do
+              while damaged.Host.FileRequestCount = 0 do
                   do! Task.Delay 5
 
-              whole.Host.FilesDamaged <- false
-              do! sameHash whole follower 50UL
+              intact.Host.FilesDamaged <- false
+              do! expectSameHash intact follower 50UL
           })
 
       Nodes.test "gets the snapshot although its link is cut repeatedly" (fun () ->
-          farAhead (fun leader relay follower ->
+          withLeaderFarAhead (fun leader relay follower ->
               task {
                   let draw = Random Seed.current
                   let mutable connections = 0
@@ -130,22 +130,22 @@ let private snapshots =
                               lock draw (fun () -> draw.Next(2_000, 12_000)))
                   )
 
-                  relay.LeadTo(portOf leader)
-                  do! sameHash leader follower 52UL
+                  relay.ForwardTo(portOf leader)
+                  do! expectSameHash leader follower 52UL
                   Expect.isGreaterThan connections 3 "cut"
               }))
 
       Nodes.test "serves reads while a snapshot is installed, and they see either the old or the new state" (fun () ->
-          farAhead (fun leader relay follower ->
+          withLeaderFarAhead (fun leader relay follower ->
               task {
-                  let mutable going = true
+                  let mutable isRunning = true
                   let mutable reads = 0
 
                   let reading =
                       [ for _ in 1..4 ->
                             Task.Run<unit>(fun () ->
                                 task {
-                                    while Volatile.Read &going do
+                                    while Volatile.Read &isRunning do
                                         let range = RangeRequest(Table = t, Key = Bytes.zero, RangeEnd = Bytes.zero)
                                         let! reply = follower.Clients.Kv.RangeAsync range
                                         let expected = if reply.Header.Revision = 1UL then 1 else 50
@@ -154,37 +154,37 @@ let private snapshots =
                                 }) ]
 
                   let! _ = until (fun () -> task { return if Volatile.Read &reads > 50 then Some() else None })
-                  relay.LeadTo(portOf leader)
-                  do! sameHash leader follower 52UL
+                  relay.ForwardTo(portOf leader)
+                  do! expectSameHash leader follower 52UL
                   let before = Volatile.Read &reads
                   let! _ = until (fun () -> task { return if Volatile.Read &reads > before + 50 then Some() else None })
-                  Volatile.Write(&going, false)
+                  Volatile.Write(&isRunning, false)
                   let! _ = Task.WhenAll reading
                   ()
               }))
 
       Nodes.test "keeps an installed snapshot after a restart, also without the leader site" (fun () ->
           task {
-              use home = new Scratch()
-              use away = new Scratch()
+              use leaderDir = new Scratch()
+              use followerDir = new Scratch()
               use relay = new Relay()
-              use! leader = Nodes.start home.Path [ "tables.names", "t"; "changelog.max-count", "3" ]
+              use! leader = Nodes.start leaderDir.Path [ "tables.names", "t"; "changelog.max-count", "3" ]
 
               for number in 1..50 do
                   let! _ = leader.Put("t", $"k{number}", "v")
                   ()
 
-              do! keepsFrom leader 40UL
+              do! waitForCompaction leader 40UL
 
-              relay.LeadTo(portOf leader)
-              let! first = start away.Path relay.Address []
-              do! sameHash leader first 50UL
+              relay.ForwardTo(portOf leader)
+              let! first = start followerDir.Path relay.Address []
+              do! expectSameHash leader first 50UL
               relay.Close()
               do! (first :> IAsyncDisposable).DisposeAsync()
-              use! second = start away.Path relay.Address []
-              let! here = hash second "t"
-              let! there = hash leader "t"
-              Expect.equal here there "revision, content and history"
+              use! second = start followerDir.Path relay.Address []
+              let! followerHash = hash second "t"
+              let! leaderHash = hash leader "t"
+              Expect.equal followerHash leaderHash "revision, content and history"
           }) ]
 
 let tests = testList "A follower site that lags more than the changelog" snapshots

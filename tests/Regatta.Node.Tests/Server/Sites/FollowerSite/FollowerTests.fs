@@ -28,10 +28,10 @@ let private pulling =
 
                   let! revision = leader.Put("t", "last", "one")
                   let! last = read follower "t" "last" revision
-                  let! here = hash follower "t"
-                  let! there = hash leader "t"
+                  let! atFollower = hash follower "t"
+                  let! atLeader = hash leader "t"
                   Expect.equal last (Some "one") "the last write"
-                  Expect.equal here there "revision, content and history"
+                  Expect.equal atFollower atLeader "revision, content and history"
                   let! row = untilState follower "t" State.Following
                   Expect.equal (row.LeaderRevision, row.Reason, row.NodeId) (revision, "", 1UL) "the status"
                   Expect.equal row.BehindBytes 0UL "has all changes"
@@ -70,15 +70,15 @@ let private pulling =
                           })
 
                   let! value = read follower "other" "new" revision
-                  let! gone = follower.Get("other", "k")
+                  let! deleted = follower.Get("other", "k")
                   Expect.equal group second "the new one's group"
-                  Expect.equal (value, gone) (Some "value", None) "nothing of the old one"
+                  Expect.equal (value, deleted) (Some "value", None) "nothing of the old one"
 
                   let! dropped =
                       until (fun () ->
                           task {
                               return
-                                  if (follower.Host :> Regatta.Tables.Hosting.IGroupHost).OnDisk |> Seq.contains first then
+                                  if (follower.Host :> Regatta.Tables.Hosting.IGroupHost).GroupsOnDisk |> Seq.contains first then
                                       None
                                   else
                                       Some()
@@ -89,18 +89,19 @@ let private pulling =
 
       Nodes.test "that starts before the leader site reports that it is waiting, and continues when the leader site starts" (fun () ->
           task {
-              use home = new Scratch()
-              use away = new Scratch()
+              use leaderDir = new Scratch()
+              use followerDir = new Scratch()
               use relay = new Relay()
               let loggers = new RecordingLoggers()
-              let starting = startLogging loggers away.Path relay.Address []
-              use! leader = Nodes.start home.Path [ "tables.names", "t" ]
+              let starting = startLogging loggers followerDir.Path relay.Address []
+              use! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
 
               do!
                   until (fun () ->
-                      let said (entry: Logged) = entry.Message.Contains "First start of a follower site is waiting for the leader site"
+                      let isWaitMessage (entry: LogEntry) =
+                          entry.Message.Contains "First start of a follower site is waiting for the leader site"
 
-                      task { return if loggers.Entries |> Seq.exists said then Some() else None })
+                      task { return if loggers.Entries |> Seq.exists isWaitMessage then Some() else None })
 
               Expect.isFalse starting.IsCompleted "waits, and said why"
 
@@ -110,7 +111,7 @@ let private pulling =
                   "a hint for new sites that name each other"
 
               let! revision = leader.Put("t", "k", "v")
-              relay.LeadTo(portOf leader)
+              relay.ForwardTo(portOf leader)
               use! follower = starting
               let! value = read follower "t" "k" revision
               Expect.equal value (Some "v") "followed"
@@ -121,46 +122,46 @@ let private pulling =
               task {
                   let draw = Random Regatta.Testing.Seed.current
                   relay.CutAtRandom(draw, 20_000)
-                  relay.Break()
+                  relay.ResetConnections()
                   let mutable revision = 0UL
 
                   for number in 1..400 do
                       let! reached = leader.Put("t", $"k{draw.Next 50}", Regatta.Testing.Noise.text number (draw.Next 500))
                       revision <- reached
 
-                      if number % 40 = 0 then relay.Break()
+                      if number % 40 = 0 then relay.ResetConnections()
 
                   let! _ = leader.Put("t", "last", "one")
                   relay.CutAfter None
-                  relay.Break()
+                  relay.ResetConnections()
                   let! last = read follower "t" "last" (revision + 1UL)
                   Expect.equal last (Some "one") "converged"
-                  let! here = hash follower "t"
-                  let! there = hash leader "t"
-                  Expect.equal here there $"revision, content and history (seed {Regatta.Testing.Seed.current})"
+                  let! atFollower = hash follower "t"
+                  let! atLeader = hash leader "t"
+                  Expect.equal atFollower atLeader $"revision, content and history (seed {Regatta.Testing.Seed.current})"
               }))
 
       Nodes.test "starts and serves its data while the leader site is down, and catches up afterwards" (fun () ->
           task {
-              use home = new Scratch()
-              use away = new Scratch()
+              use leaderDir = new Scratch()
+              use followerDir = new Scratch()
               use relay = new Relay()
-              use! leader = Nodes.start home.Path [ "tables.names", "t" ]
-              relay.LeadTo(portOf leader)
-              let! first = start away.Path relay.Address []
+              use! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
+              relay.ForwardTo(portOf leader)
+              let! first = start followerDir.Path relay.Address []
               let! revision = leader.Put("t", "k", "v")
               let! _ = read first "t" "k" revision
               relay.Close()
               do! (first :> IAsyncDisposable).DisposeAsync()
               let! _ = leader.Put("t", "k", "w")
-              use! second = start away.Path relay.Address []
+              use! second = start followerDir.Path relay.Address []
               let! value = second.Get("t", "k")
               Expect.equal value (Some "v") "what it has"
               let! waiting = untilState second "t" State.LeaderUnreachable
               Expect.stringContains waiting.Reason "leader site" "says why"
               let! _, metrics = second.Rest "/metrics"
               Expect.contains (metrics.Split '\n') "regatta_staleness_seconds{table=\"t\"} +Inf" "how old that is, nobody knows"
-              relay.LeadTo(portOf leader)
+              relay.ForwardTo(portOf leader)
               let! value = read second "t" "k" (revision + 1UL)
               Expect.equal value (Some "w") "caught up"
           }) ]
@@ -172,19 +173,19 @@ let private writing =
                   let! _ = leader.Put("t", "first", "one")
                   let! _ = read follower "t" "first" 1UL
                   let! reply = put follower "k" "v"
-                  let! here = follower.Get("t", "k")
-                  let! there = leader.Get("t", "k")
-                  Expect.equal (here, there) (Some "v", Some "v") "put"
+                  let! atFollower = follower.Get("t", "k")
+                  let! atLeader = leader.Get("t", "k")
+                  Expect.equal (atFollower, atLeader) (Some "v", Some "v") "put"
                   Expect.equal reply.Header.Revision 2UL "the leader site's revision"
                   let delete = DeleteRangeRequest(Table = t, Key = Bytes.text "k", Count = true)
                   let! deleted = follower.Clients.Kv.DeleteRangeAsync delete
-                  let! here = follower.Get("t", "k")
-                  Expect.equal (deleted.Deleted, here) (1L, None) "deleted"
+                  let! atFollower = follower.Get("t", "k")
+                  Expect.equal (deleted.Deleted, atFollower) (1L, None) "deleted"
                   let txn = TxnRequest(Table = t)
                   txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = Bytes.text "k", Value = Bytes.text "w")))
                   let! done' = follower.Clients.Kv.TxnAsync txn
-                  let! here = follower.Get("t", "k")
-                  Expect.equal (done'.Succeeded, done'.Header.Revision, here) (true, 4UL, Some "w") "a transaction"
+                  let! atFollower = follower.Get("t", "k")
+                  Expect.equal (done'.Succeeded, done'.Header.Revision, atFollower) (true, 4UL, Some "w") "a transaction"
               }))
 
       Nodes.test "forwards a write to a table that it does not know yet, and answers after it has applied it" (fun () ->
@@ -193,8 +194,8 @@ let private writing =
                   let! _ = leader.Create "young"
                   let request = PutRequest(Table = Bytes.text "young", Key = Bytes.text "k", Value = Bytes.text "v")
                   let! _ = follower.Clients.Kv.PutAsync request
-                  let! here = follower.Get("young", "k")
-                  Expect.equal here (Some "v") "there at once"
+                  let! atFollower = follower.Get("young", "k")
+                  Expect.equal atFollower (Some "v") "there at once"
               }))
 
       Nodes.test "returns the leader site's errors and says that they are the leader site's" (fun () ->
@@ -239,7 +240,7 @@ let private writing =
                   txn.Success.Add(RequestOp(RequestRange = RequestOp.Types.Range(Key = Bytes.text "k")))
                   let! reading = follower.Clients.Kv.TxnAsync txn
                   Expect.equal reading.Responses.Count 1 "a transaction that only reads"
-                  relay.LeadTo(portOf leader)
+                  relay.ForwardTo(portOf leader)
                   let! _ = untilState follower "t" State.Following
                   let! value = leader.Get("t", "k")
                   Expect.equal value (Some "v") "the write that failed was not kept for later"
@@ -247,10 +248,10 @@ let private writing =
 
       Nodes.test "refuses a write with UNAVAILABLE if no node of the leader site listens, since nothing was written" (fun () ->
           task {
-              use home = new Scratch()
-              use away = new Scratch()
-              let! leader = Nodes.start home.Path [ "tables.names", "t" ]
-              use! follower = start away.Path (string leader.Node.ReplicationAddress) []
+              use leaderDir = new Scratch()
+              use followerDir = new Scratch()
+              let! leader = Nodes.start leaderDir.Path [ "tables.names", "t" ]
+              use! follower = start followerDir.Path (string leader.Node.ReplicationAddress) []
               let! revision = leader.Put("t", "k", "v")
               let! _ = read follower "t" "k" revision
               do! (leader :> IAsyncDisposable).DisposeAsync()
@@ -270,9 +271,9 @@ let private writing =
                   use! between = GoLeader.Start()
                   between.State.Add "t" |> ignore
                   between.State.WriteStatus <- Some(Grpc.Core.Status(StatusCode.Unavailable, "upstream connect error"))
-                  relay.LeadTo(Some between.Port)
-                  relay.Break()
-                  let! _ = untilState follower LeaderSiteTables.Catalogue State.Fenced
+                  relay.ForwardTo(Some between.Port)
+                  relay.ResetConnections()
+                  let! _ = untilState follower LeaderSiteTables.CatalogueTableName State.Fenced
                   let! status = Status.ofCall (put follower "k" "w")
                   Expect.equal status.StatusCode StatusCode.Unknown "libraries would repeat the write otherwise"
                   Expect.stringContains status.Detail "may or may not have been applied" "what became of it"
@@ -289,8 +290,8 @@ let private writing =
                   let! status = Status.ofCall (put follower "k" "w")
                   Expect.equal status.StatusCode StatusCode.DeadlineExceeded "the deadline"
                   Expect.stringContains status.Detail "applied at the leader site at revision 2" "what became of it"
-                  let! there = leader.Get("t", "k")
-                  Expect.equal there (Some "w") "it is"
+                  let! atLeader = leader.Get("t", "k")
+                  Expect.equal atLeader (Some "w") "it is"
               })) ]
 
 let tests = testList "A follower site" [ testList "follows:" pulling; testList "and writes:" writing ]

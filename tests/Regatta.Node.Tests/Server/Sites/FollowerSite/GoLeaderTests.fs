@@ -26,7 +26,7 @@ let private pulling =
 
                   for _ in 1..300 do
                       if draw.Next 10 = 0 then table.Skip(draw.Next 50)
-                      table.Append(anyCommand draw) |> ignore
+                      table.Append(randomCommand draw) |> ignore
 
                   do! expectEqual table follower
                   let! row = untilState follower "t" State.Following
@@ -38,19 +38,19 @@ let private pulling =
               task {
                   let draw = Random Seed.current
 
-                  leader.State.Onwards <-
+                  leader.State.StreamAction <-
                       fun () ->
                           match lock draw (fun () -> draw.Next 3) with
                           | 0 -> Stops
                           | 1 -> Breaks
-                          | _ -> Goes
+                          | _ -> Continues
 
                   relay.CutAtRandom(draw, 5_000)
-                  relay.Break()
+                  relay.ResetConnections()
 
                   for number in 1..200 do
-                      table.Append(lock draw (fun () -> anyCommand draw)) |> ignore
-                      if number % 40 = 0 then relay.Break()
+                      table.Append(lock draw (fun () -> randomCommand draw)) |> ignore
+                      if number % 40 = 0 then relay.ResetConnections()
                       do! Task.Yield()
 
                   do! expectEqual table follower
@@ -67,11 +67,11 @@ let private pulling =
                   let! value = read follower "young" "k" revision
                   Expect.equal value (Some "w") "made later"
                   leader.State.Remove "t"
-                  do! until (fun () -> task { return if said follower "moved to quarantine" > 0 then Some() else None })
+                  do! until (fun () -> task { return if countLogs follower "moved to quarantine" > 0 then Some() else None })
                   let! _ = read follower "later" "k" (put (leader.State.Add "later") "k" "v")
                   let! listed = follower.Clients.Tables.ListAsync(ListTablesRequest())
                   Expect.equal [ for table in listed.Tables -> table.Name ] [ "later"; "young" ] "its tables"
-                  Expect.equal (said follower "no/table") 1 "once, although it was asked for many times"
+                  Expect.equal (countLogs follower "no/table") 1 "once, although it was asked for many times"
               }))
 
       Nodes.test "keeps its data while the leader site lags, has an older table, or sends an incomplete snapshot" (fun () ->
@@ -79,8 +79,8 @@ let private pulling =
               task {
                   let revision = put table "k" "v"
                   let! _ = read follower "t" "k" revision
-                  let back = GoTable table.Id
-                  leader.State.Put("t", back)
+                  let restored = GoTable table.Id
+                  leader.State.Put("t", restored)
                   let! behind = untilState follower "t" State.LeaderBehind
 
                   Expect.stringContains
@@ -96,20 +96,20 @@ let private pulling =
                   leader.State.Put("t", table)
                   let! _ = untilState follower "t" State.Following
                   leader.State.OnSnapshot <- List.take 1
-                  table.First <- 100UL
+                  table.FirstIndex <- 100UL
                   put table "k" "w" |> ignore
-                  do! until (fun () -> task { return if said follower "snapshot is incomplete" > 0 then Some() else None })
+                  do! until (fun () -> task { return if countLogs follower "snapshot is incomplete" > 0 then Some() else None })
                   let! kept = follower.Get("t", "k")
                   Expect.equal kept (Some "v") "what it had"
-                  table.First <- 1UL
+                  table.FirstIndex <- 1UL
                   do! expectEqual table follower
               }))
 
       Nodes.test "takes nothing from a table that is created again between the question for its shard and its changes" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   let revision = put (leader.State.Add "t") "k" "old"
-                  use! follower = start away.Path relay.Address (often @ [ "replication.reconcile-interval", "1h" ])
+                  use! follower = start followerDir.Path relay.Address (fastPolling @ [ "replication.reconcile-interval", "1h" ])
                   let! _ = read follower "t" "k" revision
                   let young = GoTable 20_000UL
                   [ 1..5 ] |> List.iter (fun _ -> put young "k" "new" |> ignore)
@@ -121,40 +121,42 @@ let private pulling =
               }))
 
       Nodes.test "lists the tables at once, and then only periodically" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   let revision = put (leader.State.Add "t") "k" "v"
-                  use! follower = start away.Path relay.Address [ "replication.reconcile-interval", "1h" ]
+                  use! follower = start followerDir.Path relay.Address [ "replication.reconcile-interval", "1h" ]
                   let! value = read follower "t" "k" revision
                   Expect.equal value (Some "v") "there"
-                  let! row = untilState follower LeaderSiteTables.Catalogue State.Following
+                  let! row = untilState follower LeaderSiteTables.CatalogueTableName State.Following
                   Expect.equal row.Reason "" "the list"
               }))
 
       Nodes.test "starts and serves its data while the leader site is down, and catches up afterwards" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   let table = leader.State.Add "t"
-                  let! first = start away.Path relay.Address often
+                  let! first = start followerDir.Path relay.Address fastPolling
                   let! _ = read first "t" "k" (put table "k" "v")
                   relay.Close()
                   do! (first :> IAsyncDisposable).DisposeAsync()
                   let! _ = Task.FromResult(put table "k" "w")
-                  use! second = start away.Path relay.Address often
+                  use! second = start followerDir.Path relay.Address fastPolling
                   let! value = second.Get("t", "k")
                   Expect.equal value (Some "v") "what it has"
                   let! waiting = untilState second "t" State.LeaderUnreachable
                   Expect.stringContains waiting.Reason "leader site" "says why"
-                  let! _ = untilState second LeaderSiteTables.Catalogue State.LeaderUnreachable
-                  relay.LeadTo(Some leader.Port)
+                  let! _ = untilState second LeaderSiteTables.CatalogueTableName State.LeaderUnreachable
+                  relay.ForwardTo(Some leader.Port)
                   do! expectEqual table second
               })) ]
 
 let private writing =
     [ Nodes.test "reports a write as applied if the node stops before it has the table" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
-                  use! follower = start away.Path relay.Address [ "replication.reconcile-interval", "1h"; "api.default-deadline", "1h" ]
+                  use! follower =
+                      start followerDir.Path relay.Address [ "replication.reconcile-interval", "1h"; "api.default-deadline", "1h" ]
+
                   do! ready follower
                   let table = leader.State.Add "t"
                   let writing = Status.ofCall (follower.Put("t", "k", "v"))
@@ -169,25 +171,25 @@ let private writing =
           using (fun leader _ _ follower ->
               task {
                   let! revision = follower.Put("t", "k", "v")
-                  let! here = follower.Get("t", "k")
-                  Expect.equal (revision, here) (1UL, Some "v") "put"
+                  let! atFollower = follower.Get("t", "k")
+                  Expect.equal (revision, atFollower) (1UL, Some "v") "put"
                   let delete = DeleteRangeRequest(Table = t, Key = Bytes.text "k", Count = true)
                   let! deleted = follower.Clients.Kv.DeleteRangeAsync delete
-                  let! here = follower.Get("t", "k")
-                  Expect.equal (deleted.Deleted, here) (1L, None) "deleted"
+                  let! atFollower = follower.Get("t", "k")
+                  Expect.equal (deleted.Deleted, atFollower) (1L, None) "deleted"
                   let txn = TxnRequest(Table = t)
                   txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = Bytes.text "k", Value = Bytes.text "w")))
                   let! changed = follower.Clients.Kv.TxnAsync txn
-                  let! here = follower.Get("t", "k")
-                  Expect.equal (changed.Succeeded, changed.Header.Revision, here) (true, 3UL, Some "w") "a transaction"
+                  let! atFollower = follower.Get("t", "k")
+                  Expect.equal (changed.Succeeded, changed.Header.Revision, atFollower) (true, 3UL, Some "w") "a transaction"
                   // Nothing to do in the branch that is taken, and a revision of 0 in the answer.
                   txn.Compare.Add(Compare(Key = Bytes.text "none"))
                   let! idle = follower.Clients.Kv.TxnAsync txn
                   Expect.equal (idle.Succeeded, idle.Header.Revision) (false, 0UL) "answered"
                   leader.State.Add "young" |> ignore
                   let! _ = follower.Put("young", "k", "v")
-                  let! here = follower.Get("young", "k")
-                  Expect.equal here (Some "v") "in a table that was not here before"
+                  let! atFollower = follower.Get("young", "k")
+                  Expect.equal atFollower (Some "v") "in a table that was not here before"
               }))
 
       Nodes.test "returns the leader site's errors and says that they are the leader site's" (fun () ->
@@ -214,10 +216,10 @@ let private writing =
               }))
 
       Nodes.test "does not repeat a write that the leader site may have applied" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   let table = leader.State.Add "t"
-                  use! follower = start away.Path $"{relay.Address},http://127.0.0.1:{leader.Port}" often
+                  use! follower = start followerDir.Path $"{relay.Address},http://127.0.0.1:{leader.Port}" fastPolling
                   do! ready follower
                   let! _ = follower.Put("t", "k", "v")
                   leader.State.WriteStatus <- Some(Status(StatusCode.Unavailable, "timeout"))

@@ -56,10 +56,10 @@ let private alone =
                           let! _ = node.Put("t", "a", "1")
                           ()
 
-                      let! _, one = hashOf first 0UL
+                      let! _, firstHash = hashOf first 0UL
                       let! _, two = hashOf second 0UL
-                      Expect.equal one.Hash two.Hash "the same content"
-                      Expect.notEqual one.ChainHash two.ChainHash "another incarnation is another history"
+                      Expect.equal firstHash.Hash two.Hash "the same content"
+                      Expect.notEqual firstHash.ChainHash two.ChainHash "another incarnation is another history"
                       let! _ = second.Put("t", "a", "1")
                       let! _, changed = hashOf second 0UL
                       Expect.notEqual changed.Hash two.Hash "the same value, written once more"
@@ -68,10 +68,10 @@ let private alone =
       Nodes.test "a request for a future revision waits for it" (fun () ->
           withTable (fun node ->
               task {
-                  let asked = hashOf node 2UL
+                  let atRevision = hashOf node 2UL
                   let! _ = node.Put("t", "a", "1")
                   let! _ = node.Put("t", "b", "2")
-                  let! revision, answer = asked
+                  let! revision, answer = atRevision
                   let! _, now = hashOf node 0UL
                   Expect.equal revision 2UL "the revision"
                   Expect.equal answer now "nothing was written since"
@@ -101,9 +101,9 @@ let private alone =
               task {
                   let! _ = node.Put("t", "a", "1")
                   node.Host.Set("t", Endless)
-                  use gone = new CancellationTokenSource()
-                  let call = node.Clients.Site.TableHashAsync(TableHashRequest(Table = t), cancellationToken = gone.Token)
-                  do! gone.CancelAsync()
+                  use cancellation = new CancellationTokenSource()
+                  let call = node.Clients.Site.TableHashAsync(TableHashRequest(Table = t), cancellationToken = cancellation.Token)
+                  do! cancellation.CancelAsync()
                   let! status = Status.ofCall call.ResponseAsync
                   Expect.equal status.StatusCode StatusCode.Cancelled "what the client sees"
                   node.Host.Set("t", Works)
@@ -118,9 +118,9 @@ let private several =
               task {
                   let hash (id: int64) (revision: int64) _ =
                       match id with
-                      | 1L -> NodeHashes(1L, revision, content 7L, chain 8L, null)
-                      | 2L -> NodeHashes(2L, revision, Nullable(), chain 8L, null)
-                      | id -> NodeHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "node 3 is not reachable"))
+                      | 1L -> ReplicaHashes(1L, revision, content 7L, chain 8L, null)
+                      | 2L -> ReplicaHashes(2L, revision, Nullable(), chain 8L, null)
+                      | id -> ReplicaHashes.Failed(id, revision, ServerError(ErrorKind.Unavailable, "node 3 is not reachable"))
                       |> Task.FromResult
 
                   let! reply = (service hash noMove node).TableHash(TableHashRequest(Table = t, Revision = 5UL), direct ())
@@ -137,7 +137,7 @@ let private several =
           withTable (fun node ->
               task {
                   let! _ = node.Put("t", "a", "1")
-                  let hash id revision _ = Task.FromResult(NodeHashes(id, revision, content revision, chain 1L, null))
+                  let hash id revision _ = Task.FromResult(ReplicaHashes(id, revision, content revision, chain 1L, null))
                   let! reply = (service hash noMove node).TableHash(TableHashRequest(Table = t), direct ())
                   Expect.equal [ for node in reply.Nodes -> node.Revision ] [ 1UL; 1UL; 1UL ] "the revision"
               }))
@@ -146,7 +146,7 @@ let private several =
           withTable (fun node ->
               task {
                   let hash id revision _ =
-                      Task.FromResult(NodeHashes.Failed(id, revision, ServerError.Precondition $"node {id} has nothing"))
+                      Task.FromResult(ReplicaHashes.Failed(id, revision, ServerError.Precondition $"node {id} has nothing"))
 
                   let! status =
                       Status.ofCall ((service hash noMove node).TableHash(TableHashRequest(Table = t, Revision = 1UL), direct ()))

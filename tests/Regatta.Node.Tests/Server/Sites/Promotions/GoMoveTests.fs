@@ -12,24 +12,24 @@ open Regatta.Protocol.V1
 open Regatta.Protocol.V1Ext
 open Regatta.Testing
 
-let private patiently = often @ [ "api.default-deadline", "1h" ]
+let private longDeadline = fastPolling @ [ "api.default-deadline", "1h" ]
 
 let private promote (node: RunningNode) (request: PromoteRequest) = (node.Clients.Site.PromoteAsync request).ResponseAsync
 let private takeOver node = promote node (PromoteRequest(FromGoRegatta = true))
 let private compare (node: RunningNode) = (node.Clients.Site.PlanPromotionAsync(PlanPromotionRequest(FromGoRegatta = true))).ResponseAsync
 
 /// A follower site that has the key `k` of table `t`.
-let private following (body: GoLeader -> GoTable -> RunningNode -> Task<unit>) =
-    withLeader (fun leader relay away ->
+let private withFollower (body: GoLeader -> GoTable -> RunningNode -> Task<unit>) =
+    withLeader (fun leader relay followerDir ->
         task {
             let table = leader.State.Add "t"
             put table "k" "v" |> ignore
-            use! follower = start away.Path relay.Address patiently
+            use! follower = start followerDir.Path relay.Address longDeadline
             do! ready follower
             do! body leader table follower
         })
 
-let private isRefused (part: string) (call: Task) =
+let private expectRefused (part: string) (call: Task) =
     task {
         let! status = Status.ofCall call
         Expect.equal status.StatusCode StatusCode.FailedPrecondition status.Detail
@@ -44,30 +44,30 @@ let private expectStillFollows (table: GoTable) (follower: RunningNode) =
 
 let private refusals =
     [ Nodes.test "is refused without the flag, and while the content differs" (fun () ->
-          following (fun _ table follower ->
+          withFollower (fun _ table follower ->
               task {
-                  do! isRefused "use --from-go-regatta" (promote follower (PromoteRequest()))
+                  do! expectRefused "use --from-go-regatta" (promote follower (PromoteRequest()))
                   table.Damage(KeyValue(Key = Bytes.text "k", Value = Bytes.text "w"))
-                  do! isRefused "table 't' differs" (compare follower)
-                  do! isRefused "table 't' differs" (takeOver follower)
+                  do! expectRefused "table 't' differs" (compare follower)
+                  do! expectRefused "table 't' differs" (takeOver follower)
                   do! expectStillFollows table follower
               }))
 
       Nodes.test "is refused while others write to the leader site" (fun () ->
-          following (fun leader table follower ->
+          withFollower (fun leader table follower ->
               task {
                   leader.State.BeforeChanges <- fun () -> put table "k" "of another client" |> ignore
-                  do! isRefused "clients still write to table 't'" (takeOver follower)
+                  do! expectRefused "clients still write to table 't'" (takeOver follower)
                   leader.State.BeforeChanges <- ignore
                   let! revision = follower.Put("t", "through", "the follower")
                   Expect.isLessThanOrEqual revision table.Applied "a write goes to Go Regatta"
               }))
 
       Nodes.test "is refused while the leader site has a table that cannot be here, unless it is given up" (fun () ->
-          following (fun leader _ follower ->
+          withFollower (fun leader _ follower ->
               task {
                   leader.State.Add "no table" |> ignore
-                  do! isRefused "--give-up-tables" (takeOver follower)
+                  do! expectRefused "--give-up-tables" (takeOver follower)
                   let request = PromoteRequest(FromGoRegatta = true)
                   request.GiveUpTables.Add "no table"
                   let! reply = promote follower request
@@ -76,10 +76,10 @@ let private refusals =
 
 let private moves =
     [ Nodes.test "compares at the revision of the snapshot, while the table changes before and after it" (fun () ->
-          following (fun leader table follower ->
+          withFollower (fun leader table follower ->
               task {
                   let draw = Random Seed.current
-                  let write () = lock draw (fun () -> [ 1..10 ] |> List.iter (fun _ -> table.Append(anyCommand draw) |> ignore))
+                  let write () = lock draw (fun () -> [ 1..10 ] |> List.iter (fun _ -> table.Append(randomCommand draw) |> ignore))
 
                   for _ in 1..20 do
                       // The follower site gets these changes only after it has asked for the snapshot.
@@ -99,7 +99,7 @@ let private moves =
               }))
 
       Nodes.test "executes a write itself that reaches Go Regatta only after the promotion" (fun () ->
-          following (fun leader table follower ->
+          withFollower (fun leader table follower ->
               task {
                   let arrived, gate = TaskCompletionSource(), TaskCompletionSource()
 
@@ -119,13 +119,13 @@ let private moves =
               }))
 
       Nodes.test "is possible by force when Go Regatta is lost" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   put (leader.State.Add "t") "k" "v" |> ignore
-                  use! follower = start away.Path relay.Address patiently
+                  use! follower = start followerDir.Path relay.Address longDeadline
                   do! ready follower
                   relay.Close()
-                  do! isRefused "use --force" (takeOver follower)
+                  do! expectRefused "use --force" (takeOver follower)
                   let! _ = promote follower (PromoteRequest(Force = true))
                   let! _ = follower.Put("t", "l", "w")
                   let! _, rows = content follower "t"
@@ -133,12 +133,12 @@ let private moves =
               }))
 
       Nodes.test "makes an ordinary leader site: it restarts, gets a follower site, and hands over to it" (fun () ->
-          withLeader (fun leader relay away ->
+          withLeader (fun leader relay followerDir ->
               task {
                   let table = leader.State.Add "t"
                   put table "a" "from the snapshot" |> ignore
-                  table.First <- 2UL
-                  let! first = start away.Path relay.Address patiently
+                  table.FirstIndex <- 2UL
+                  let! first = start followerDir.Path relay.Address longDeadline
                   let! _ = read first "t" "b" (put table "b" "from the log")
                   do! ready first
                   let! _ = takeOver first
@@ -147,10 +147,10 @@ let private moves =
                   do! (first :> IAsyncDisposable).DisposeAsync()
                   leader.State.Remove "t"
                   leader.State.Add "only-there" |> ignore
-                  use! promoted = start away.Path relay.Address patiently
+                  use! promoted = start followerDir.Path relay.Address longDeadline
                   let! _ = promoted.Create "new"
                   use elsewhere = new Scratch()
-                  use! other = start elsewhere.Path $"http://127.0.0.1:{(portOf promoted).Value}" patiently
+                  use! other = start elsewhere.Path $"http://127.0.0.1:{(portOf promoted).Value}" longDeadline
                   do! ready other
                   let! _ = other.Put("t", "c", "through the follower")
                   let fresh = RangeRequest(Table = Bytes.text "t", Key = Bytes.text "a", MaxStalenessMs = 60_000UL)
@@ -164,11 +164,11 @@ let private moves =
                           })
 
                   let! _ = promoted.Put("t", "d", "through the former leader site")
-                  let! here = hash promoted "t"
-                  let! there = hash other "t"
+                  let! promotedHash = hash promoted "t"
+                  let! otherHash = hash other "t"
                   let! _, rows = content other "t"
                   let! listed = other.Clients.Tables.ListAsync(ListTablesRequest())
-                  Expect.equal (here, rows.Length) (there, 4) "one content and one history"
+                  Expect.equal (promotedHash, rows.Length) (otherHash, 4) "one content and one history"
                   Expect.equal [ for table in listed.Tables -> table.Name ] [ "new"; "t" ] "Go Regatta's list no longer counts"
               })) ]
 

@@ -16,11 +16,11 @@ open Regatta.Testing
 
 let private t = Bytes.text "t"
 let private k = Bytes.text "k"
-let private within (seconds: float) = Nullable(DateTime.UtcNow.AddSeconds seconds)
+let private deadlineIn (seconds: float) = Nullable(DateTime.UtcNow.AddSeconds seconds)
 
-type private Told = { Staleness: int64 option; Site: string option }
+type private ReadTrailers = { Staleness: int64 option; Site: string option }
 
-let private told (trailers: Metadata) =
+let private freshnessOf (trailers: Metadata) =
     { Staleness = trailers.GetValue "regatta-staleness-ms" |> Option.ofObj |> Option.map int64
       Site = trailers.GetValue "regatta-site" |> Option.ofObj }
 
@@ -29,89 +29,89 @@ let private range (node: RunningNode) (change: RangeRequest -> unit) (headers: (
     change request
     let metadata = Metadata()
     headers |> List.iter (fun (name, value) -> metadata.Add(name, value))
-    node.Clients.Kv.RangeAsync(request, metadata, within 30.0)
+    node.Clients.Kv.RangeAsync(request, metadata, deadlineIn 30.0)
 
-let private answered (call: AsyncUnaryCall<'reply>) =
+let private replyAndFreshness (call: AsyncUnaryCall<'reply>) =
     task {
         let! reply = call.ResponseAsync
-        return reply, told (call.GetTrailers())
+        return reply, freshnessOf (call.GetTrailers())
     }
 
 let private valueOf (reply: RangeResponse) = reply.Kvs |> Seq.tryHead |> Option.map _.Value.ToStringUtf8()
-let private atMost milliseconds (request: RangeRequest) = request.MaxStalenessMs <- milliseconds
+let private maxStaleness milliseconds (request: RangeRequest) = request.MaxStalenessMs <- milliseconds
 
 /// Reads until a staleness is reported: the node's first update may still be running.
-let private known (node: RunningNode) =
+let private waitForStaleness (node: RunningNode) =
     until (fun () ->
         task {
-            let! _, told = answered (range node ignore [])
-            return told.Staleness
+            let! _, freshness = replyAndFreshness (range node ignore [])
+            return freshness.Staleness
         })
 
 /// A leader site of one node with the table `t`, and a follower site of one; both have names.
-let private named (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
+let private withNamedSites (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
     task {
-        use home = new Scratch()
-        use away = new Scratch()
+        use leaderDir = new Scratch()
+        use followerDir = new Scratch()
         use relay = new Relay()
-        use! leader = Nodes.start home.Path [ "tables.names", "t"; "site-name", "home" ]
-        relay.LeadTo(portOf leader)
-        use! follower = start away.Path relay.Address [ "site-name", "far away" ]
+        use! leader = Nodes.start leaderDir.Path [ "tables.names", "t"; "site-name", "home" ]
+        relay.ForwardTo(portOf leader)
+        use! follower = start followerDir.Path relay.Address [ "site-name", "far away" ]
         do! body leader relay follower
     }
 
 /// The follower has a write and a bound.
-let private following (leader: RunningNode) (follower: RunningNode) =
+let private waitForFollower (leader: RunningNode) (follower: RunningNode) =
     task {
         let! revision = leader.Put("t", "k", "old")
         let! _ = read follower "t" "k" revision
-        let! _ = known follower
+        let! _ = waitForStaleness follower
         ()
     }
 
 let private telling =
     [ Nodes.test "every kind of read returns its maximum staleness and the answering site" (fun () ->
-          named (fun leader _ follower ->
+          withNamedSites (fun leader _ follower ->
               task {
                   let! revision = leader.Put("t", "k", "v")
                   let! _ = read follower "t" "k" revision
 
                   for node, site in [ leader, "home"; follower, "far%20away" ] do
-                      let! _ = known node
+                      let! _ = waitForStaleness node
                       let reading = TxnRequest(Table = t)
                       reading.Success.Add(RequestOp(RequestRange = RequestOp.Types.Range(Key = k)))
-                      let! _, one = answered (range node ignore [])
-                      let! _, several = answered (range node (fun request -> request.RangeEnd <- Bytes.zero) [])
-                      let! _, atSite = answered (range node (fun request -> request.Linearizable <- true) [])
-                      let! _, txn = answered (node.Clients.Kv.TxnAsync(reading, deadline = within 30.0))
+                      let! _, single = replyAndFreshness (range node ignore [])
+                      let! _, several = replyAndFreshness (range node (fun request -> request.RangeEnd <- Bytes.zero) [])
+                      let! _, atSite = replyAndFreshness (range node (fun request -> request.Linearizable <- true) [])
+                      let! _, txn = replyAndFreshness (node.Clients.Kv.TxnAsync(reading, deadline = deadlineIn 30.0))
                       use pages = node.Clients.Kv.IterateRange(RangeRequest(Table = t, Key = Bytes.zero, RangeEnd = Bytes.zero))
 
                       while! pages.ResponseStream.MoveNext() do
                           ()
 
-                      for what, told in
-                          [ "Range of a key", one
+                      for what, freshness in
+                          [ "Range of a key", single
                             "Range", several
                             "behind a barrier", atSite
                             "Txn", txn
-                            "IterateRange", told (pages.GetTrailers()) ] do
-                          Expect.equal told.Site (Some site) $"{what}: the site"
-                          Expect.isSome told.Staleness $"{what}: a bound"
+                            "IterateRange", freshnessOf (pages.GetTrailers()) ] do
+                          Expect.equal freshness.Site (Some site) $"{what}: the site"
+                          Expect.isSome freshness.Staleness $"{what}: a bound"
 
-                  let! _, everything = answered (range follower (fun request -> request.Consistency <- Consistency.Global) [])
+                  let! _, everything = replyAndFreshness (range follower (fun request -> request.Consistency <- Consistency.Global) [])
                   Expect.equal everything.Site (Some "home") "a global read is the leader site's answer"
                   Expect.isSome everything.Staleness "and has a bound"
                   let put = leader.Clients.Kv.PutAsync(PutRequest(Table = t, Key = k))
-                  let! _, written = answered put
+                  let! _, written = replyAndFreshness put
                   Expect.equal written { Staleness = None; Site = None } "a write says nothing of the kind"
               }))
 
       Nodes.test "without a connection to the leader site the bound grows, and covers the missing writes" (fun () ->
-          named (fun leader relay follower ->
+          withNamedSites (fun leader relay follower ->
               task {
-                  do! following leader follower
-                  relay.LeadTo None
-                  relay.Break()
+                  do! waitForFollower leader follower
+                  relay.ForwardTo None
+                  relay.ResetConnections()
                   let! _ = leader.Put("t", "k", "new")
                   let missing = Stopwatch.StartNew()
 
@@ -119,20 +119,20 @@ let private telling =
                       until (fun () ->
                           task {
                               let atLeast = missing.ElapsedMilliseconds
-                              let! reply, told = answered (range follower ignore [])
+                              let! reply, freshness = replyAndFreshness (range follower ignore [])
                               Expect.equal (valueOf reply) (Some "old") "what is here"
-                              let bound = Option.get told.Staleness
+                              let bound = Option.get freshness.Staleness
                               Expect.isGreaterThanOrEqual bound atLeast "the write that is missing is at least as old"
                               return if bound > 500L then Some bound else None
                           })
 
-                  relay.LeadTo(portOf leader)
+                  relay.ForwardTo(portOf leader)
 
                   let! _ =
                       until (fun () ->
                           task {
-                              let! _, told = answered (range follower ignore [])
-                              return if Option.get told.Staleness < bound then Some() else None
+                              let! _, freshness = replyAndFreshness (range follower ignore [])
+                              return if Option.get freshness.Staleness < bound then Some() else None
                           })
 
                   let! value = follower.Get("t", "k")
@@ -147,16 +147,16 @@ let private gauge (text: string) =
 
 let private reporting =
     [ Nodes.test "metrics, readiness and status of a disconnected site report the same staleness as its reads" (fun () ->
-          named (fun leader relay follower ->
+          withNamedSites (fun leader relay follower ->
               task {
-                  do! following leader follower
+                  do! waitForFollower leader follower
                   relay.Close()
 
                   let! bound =
                       until (fun () ->
                           task {
-                              let! _, told = answered (range follower ignore [])
-                              return told.Staleness |> Option.filter (fun bound -> bound > 1000L)
+                              let! _, freshness = replyAndFreshness (range follower ignore [])
+                              return freshness.Staleness |> Option.filter (fun bound -> bound > 1000L)
                           })
 
                   for path in [ "/metrics"; "/readyz" ] do
@@ -164,7 +164,7 @@ let private reporting =
                       Expect.equal code 200 $"{path}: reads go on"
                       Expect.isGreaterThanOrEqual (gauge text) (float bound / 1000.0) path
 
-                  let! row = Followers.following follower "t"
+                  let! row = Followers.replicationStatus follower "t"
                   Expect.isGreaterThanOrEqual row.Value.StalenessMs (uint64 bound) "the site's status"
                   let! _, text = leader.Rest "/metrics"
                   Expect.isLessThan (gauge text) 60.0 "the leader site has it, too"
@@ -172,7 +172,7 @@ let private reporting =
 
 let private asking =
     [ Nodes.test "a read with a staleness bound has all writes acknowledged before it, or meets the bound" (fun () ->
-          named (fun leader _ follower ->
+          withNamedSites (fun leader _ follower ->
               task {
                   let! _ = until (fun () -> task { return if isNull (follower.Served.Snapshot.Find "t") then None else Some() })
 
@@ -180,12 +180,12 @@ let private asking =
                       let! _ = leader.Put("t", "k", string number)
                       // By now the write is older than the bound. That is narrower than the way there and back, so it is what the call itself finds out that is recent enough.
                       do! Task.Delay(TimeSpan.FromMilliseconds 3.0, TimeProvider.System)
-                      let! reply, told = answered (range follower (atMost 1UL) [])
+                      let! reply, freshness = replyAndFreshness (range follower (maxStaleness 1UL) [])
                       Expect.equal (valueOf reply) (Some(string number)) "the last write"
-                      Expect.isSome told.Staleness "its bound"
+                      Expect.isSome freshness.Staleness "its bound"
 
-                  let! _ = known follower
-                  let! reply, _ = answered (range follower (atMost 3_600_000UL) [])
+                  let! _ = waitForStaleness follower
+                  let! reply, _ = replyAndFreshness (range follower (maxStaleness 3_600_000UL) [])
                   Expect.equal (valueOf reply) (Some "50") "what is here will do"
 
                   use pages =
@@ -198,9 +198,9 @@ let private asking =
               }))
 
       Nodes.test "a read with a bound that cannot be met is refused with the reason, or forwarded if requested" (fun () ->
-          named (fun leader relay follower ->
+          withNamedSites (fun leader relay follower ->
               task {
-                  do! following leader follower
+                  do! waitForFollower leader follower
                   // The follower's own group has no majority: changes do not arrive, but the leader site answers probes.
                   follower.Host.Set("t", Hangs)
                   let! _ = leader.Put("t", "k", "new")
@@ -214,13 +214,13 @@ let private asking =
                       "ms stale on this node, but max_staleness_ms is 1 (cause: newer changes did not arrive within the deadline)"
                       "why"
 
-                  let! reply, told = answered (range follower (atMost 1UL) [ "regatta-forward", "true" ])
-                  Expect.equal (valueOf reply, told.Site) (Some "new", Some "home") "forwarded"
-                  let! reply, told = answered (range follower (atMost 3_600_000UL) [ "regatta-forward", "true" ])
-                  Expect.equal (valueOf reply, told.Site) (Some "old", Some "far%20away") "not forwarded without need"
-                  relay.LeadTo None
-                  relay.Break()
-                  let! status = Status.ofCall (range follower (atMost 1UL) []).ResponseAsync
+                  let! reply, freshness = replyAndFreshness (range follower (maxStaleness 1UL) [ "regatta-forward", "true" ])
+                  Expect.equal (valueOf reply, freshness.Site) (Some "new", Some "home") "forwarded"
+                  let! reply, freshness = replyAndFreshness (range follower (maxStaleness 3_600_000UL) [ "regatta-forward", "true" ])
+                  Expect.equal (valueOf reply, freshness.Site) (Some "old", Some "far%20away") "not forwarded without need"
+                  relay.ForwardTo None
+                  relay.ResetConnections()
+                  let! status = Status.ofCall (range follower (maxStaleness 1UL) []).ResponseAsync
                   Expect.equal status.StatusCode StatusCode.Unavailable "nobody to ask"
                   Expect.stringContains status.Detail "leader site" "why"
               }))
@@ -229,14 +229,14 @@ let private asking =
           Nodes.using [ "tables.names", "t"; "replication.probe-interval", "1h" ] (fun node ->
               task {
                   let! _ = node.Put("t", "k", "v")
-                  let! reply, told = answered (range node (atMost 1UL) [])
+                  let! reply, freshness = replyAndFreshness (range node (maxStaleness 1UL) [])
                   Expect.equal (valueOf reply) (Some "v") "the write"
-                  Expect.isSome told.Staleness "found out for this read"
+                  Expect.isSome freshness.Staleness "found out for this read"
                   node.Host.Set("t", Refuses(Regatta.RaftLog.GroupFailure.NoLeader, "the group has no leader"))
-                  let! reply, _ = answered (range node (atMost 3_600_000UL) [])
+                  let! reply, _ = replyAndFreshness (range node (maxStaleness 3_600_000UL) [])
                   Expect.equal (valueOf reply) (Some "v") "known well enough"
                   do! Task.Delay(TimeSpan.FromMilliseconds 5.0, TimeProvider.System)
-                  let! status = Status.ofCall (range node (atMost 1UL) []).ResponseAsync
+                  let! status = Status.ofCall (range node (maxStaleness 1UL) []).ResponseAsync
 
                   Expect.equal
                       (status.StatusCode, status.Detail)
@@ -251,10 +251,10 @@ let private probing =
               Nodes.using [ "tables.names", "t,other" ] (fun node ->
                   task {
                       let! revision = node.Put("t", "k", "v")
-                      let! one = node.Clients.Metadata.ProbeAsync(Regatta.Protocol.Replication.ProbeRequest(Table = t))
+                      let! single = node.Clients.Metadata.ProbeAsync(Regatta.Protocol.Replication.ProbeRequest(Table = t))
                       let table = node.Served.Snapshot.Find "t" |> nonNull
-                      Expect.equal (Guid(one.HistoryId.Span, true)) table.Incarnation.History "the history"
-                      let row = Seq.exactlyOne one.Tables
+                      Expect.equal (Guid(single.HistoryId.Span, true)) table.Incarnation.History "the history"
+                      let row = Seq.exactlyOne single.Tables
                       Expect.equal (row.Incarnation, row.Revision) (uint64 table.Incarnation.Number, revision) "the table"
                       let! _, _, chain = hash node "t"
                       Expect.equal (Convert.ToHexStringLower row.ChainHash.Span) chain "its history"
@@ -274,9 +274,9 @@ let private underGo =
           GoSites.using (fun _ _ _ follower ->
               task {
                   let! _ = until (fun () -> task { return if isNull (follower.Served.Snapshot.Find "t") then None else Some() })
-                  let! _, told = answered (range follower ignore [])
-                  Expect.equal told { Staleness = None; Site = Some "default" } "only the site"
-                  let! status = Status.ofCall (range follower (atMost 1000UL) []).ResponseAsync
+                  let! _, freshness = replyAndFreshness (range follower ignore [])
+                  Expect.equal freshness { Staleness = None; Site = Some "default" } "only the site"
+                  let! status = Status.ofCall (range follower (maxStaleness 1000UL) []).ResponseAsync
                   Expect.equal status.StatusCode StatusCode.Unimplemented "refused"
                   Expect.stringContains status.Detail "the leader site runs Go Regatta" "why"
               })) ]

@@ -10,19 +10,19 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// Compares "author|message|changes|keys" of each revision, and what the command says about the log's end.
-let private expectLog (node: Node) (arguments: string) (ending: string) (expected: string list) =
+let private expectLog (node: Node) (arguments: string) (endMessage: string) (expected: string list) =
     task {
         let! outcome = node.Run $"table log {arguments} -o simple"
         let rows = [ for line in outcome.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries) -> line.Split '\t' ]
-        Expect.equal (outcome.Code, outcome.Errors.Replace("regatta: ", "").Trim()) (0, ending) arguments
+        Expect.equal (outcome.Code, outcome.Errors.Replace("regatta: ", "").Trim()) (0, endMessage) arguments
         Expect.equal [ for row in rows -> String.Join('|', row[2..]) ] expected arguments
     }
 
 let private page (node: Node) (prefix: string) =
     let request = V1Ext.TableLogRequest(Table = bytes "default", Prefix = bytes prefix)
-    V1Ext.History.HistoryClient(node.V1).LogAsync(request, patiently ()).ResponseAsync
+    V1Ext.History.HistoryClient(node.V1).LogAsync(request, withTestTimeout ()).ResponseAsync
 
-let private timeline (node: Node) = V1Ext.Site.SiteClient(node.V1).TimelineAsync(V1Ext.TimelineRequest(), patiently ()).ResponseAsync
+let private timeline (node: Node) = V1Ext.Site.SiteClient(node.V1).TimelineAsync(V1Ext.TimelineRequest(), withTestTimeout ()).ResponseAsync
 
 let private following =
     simulated "a follower site has the same log, also when it is cut off or promoted" (fun fleet ->
@@ -30,7 +30,7 @@ let private following =
             let! home = fleet.Leader(named "home" @ withoutEtcd)
             let! edge = fleet.Follower(home, named "edge" @ withoutEtcd)
             do! runAll edge.Run [ "kv put a 1 -m first"; "kv put b 1 --ttl 2s" ]
-            do! says "lease expired" edge.Run "table log default"
+            do! waitForOutput "lease expired" edge.Run "table log default"
             let! original = page home ""
             let! _ = home.Stop()
             let! copy = page edge ""
@@ -39,10 +39,13 @@ let private following =
             let before = [ "-|lease expired|1|delete b"; "-|-|1|put b"; "-|first|1|put a" ]
             do! expectLog edge "default --limit 2" "for older revisions, add --to-revision 1" before[..1]
             do! runAll edge.Run [ "site promote --force --yes"; "kv put c 1" ]
-            let jump = "-|the leader site is edge from here on; revisions jump from 3 (restore, forced promotion or release remove)|0|-"
-            do! expectLog edge "default" "" ("-|-|1|put c" :: jump :: before)
+
+            let breakLine =
+                "-|the leader site is edge from here on; revisions jump from 3 (restore, forced promotion or release remove)|0|-"
+
+            do! expectLog edge "default" "" ("-|-|1|put c" :: breakLine :: before)
             do! expectLog edge "default --to-revision 1000" "" before
-            do! expectLog edge "default --prefix a" "" [ jump; before[2] ]
+            do! expectLog edge "default --prefix a" "" [ breakLine; before[2] ]
         })
 
 let private rights =
@@ -58,7 +61,7 @@ let private rights =
             do! expectLog node $"{arguments} --prefix a/" "" [ "root|both|1|delete a/1"; "root|-|1|put a/1" ]
 
             for wider in [ ""; " --prefix a" ] do
-                do! node.Run $"table log {arguments}{wider}" |> PlacementTests.refusedWith "may not read"
+                do! node.Run $"table log {arguments}{wider}" |> PlacementTests.expectRefusedWith "may not read"
         })
 
 let private staged =
@@ -70,13 +73,13 @@ let private staged =
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world }]")
             do! runAll home.Run [ "kv put old 1"; $"release init default --plan {plan}"; "kv put new 1 -t default@draft" ]
             do! home.Run "release start default --yes -m try" |> succeeds
-            do! says ": try\t1\tput new" lab.Run "table log default -o simple"
+            do! waitForOutput ": try\t1\tput new" lab.Run "table log default -o simple"
             do! expectLog lab "default --prefix old" "" [ "-|-|1|put old" ]
             do! home.Run "release abort default -m no" |> succeeds
-            do! says ": no\t1\tdelete new" lab.Run "table log default -o simple"
+            do! waitForOutput ": no\t1\tdelete new" lab.Run "table log default -o simple"
             do! expectLog home "default" "" [ "-|-|1|put old" ]
             let! steps = timeline home
-            Expect.equal [ for one in steps.Events -> string one.Release.Kind ] [ "Aborted"; "Started"; "Planned" ] "the timeline"
+            Expect.equal [ for event in steps.Events -> string event.Release.Kind ] [ "Aborted"; "Started"; "Planned" ] "the timeline"
         })
 
 let private laterTables =
@@ -87,33 +90,33 @@ let private laterTables =
             let plan = fleet.Path "plan.yaml"
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [edge], bake: 1h }, { name: world }]")
             do! runAll edge.Run [ "site promote"; "table create later"; "kv put a 1 -t later"; $"release init later --plan {plan}" ]
-            do! says "the leader site is edge" edge.Run "table log default"
+            do! waitForOutput "the leader site is edge" edge.Run "table log default"
             let! log = edge.Run "table log later" |> output
             Expect.stringContains log "put a" "the write"
             Expect.isFalse (log.Contains "the leader site is") log
         })
 
 let private bounded =
-    drill "the log continues past an empty page and a restore, and ends at a purge" (fun fleet ->
+    onRealNodes "the log continues past an empty page and a restore, and ends at a purge" (fun fleet ->
         task {
             let! node = fleet.Leader withoutEtcd
             let backup = fleet.Path "backup"
             do! runAll node.Run [ "kv put secret 1"; "kv del secret"; "kv put kept 1" ]
             do! runAll node.Run [ "table purge default --through 2 --yes"; $"backup create {backup}"; "kv put lost 1" ]
             do! node.Run $"backup restore {backup} --replace --yes" |> succeeds
-            let ending = "the log ends here: this node's changelog has no revisions before 3"
+            let endMessage = "the log ends here: this node's changelog has no revisions before 3"
             let expected = [ "-|revisions jump from 3 (restore, forced promotion or release remove)|0|-"; "-|-|1|put kept" ]
-            do! expectLog node "default" ending expected
+            do! expectLog node "default" endMessage expected
 
             let large = V1.PutRequest(Table = bytes "default", Key = bytes "large", Value = bytes (String('x', 1_000_000)))
 
             for _ in 1..18 do
-                let! _ = V1.KV.KVClient(node.V1).PutAsync(large, patiently ())
+                let! _ = V1.KV.KVClient(node.V1).PutAsync(large, withTestTimeout ())
                 ()
 
             let! first = page node "kept"
             Expect.isEmpty first.Entries "one call does not read that far"
-            do! expectLog node "default --prefix kept" ending expected
+            do! expectLog node "default --prefix kept" endMessage expected
             let! json = node.Run "table log default --limit 1 -o json" |> output
             Expect.stringContains json """"changes":1,"keys":[{"key":"large","change":"put"}]""" "JSON"
         })
@@ -124,17 +127,17 @@ let private promotions =
             let! home = fleet.Leader(named "home")
             let! edge = fleet.Follower(home, named "edge")
             do! edge.Run "site promote" |> succeeds
-            do! spreads edge [ home ]
+            do! writeAndReplicate edge [ home ]
             let! _ = edge.Stop()
             do! home.Run "site promote --force --yes" |> succeeds
             do! edge.Start()
-            do! spreads home [ edge ]
-            let! here = timeline home
-            let! there = timeline edge
-            let found = [ for one in here.Events -> one.Promotion.Site, one.Promotion.IsForced, one.TimeMs > 0L ]
-            Expect.equal found [ "home", true, true; "edge", false, true ] "site, force, and whether the time is known"
-            Expect.equal there.Events here.Events "the other site's timeline"
-            Expect.isFalse there.LacksOlderPromotions "nothing is missing"
+            do! writeAndReplicate home [ edge ]
+            let! homeTimeline = timeline home
+            let! edgeTimeline = timeline edge
+            let promotions = [ for event in homeTimeline.Events -> event.Promotion.Site, event.Promotion.IsForced, event.TimeMs > 0L ]
+            Expect.equal promotions [ "home", true, true; "edge", false, true ] "site, force, and whether the time is known"
+            Expect.equal edgeTimeline.Events homeTimeline.Events "the other site's timeline"
+            Expect.isFalse edgeTimeline.LacksOlderPromotions "nothing is missing"
         })
 
 let tests = testList "log" [ following; rights; staged; laterTables; Tier.medium bounded; promotions ]

@@ -17,15 +17,18 @@ let private waiter =
             let! node = fleet.Follower leader
             let headers = Metadata()
             headers.Add("token", app)
-            let waiting = Etcd.Lock.LockClient(node.Etcd).LockAsync(Etcd.LockRequest(Name = bytes "door"), headers, deadlineIn patience)
+
+            let waiting =
+                Etcd.Lock.LockClient(node.Etcd).LockAsync(Etcd.LockRequest(Name = bytes "door"), headers, deadlineIn testTimeout)
+
             let queue () = run "kv get --prefix door/ --count-only"
             do! untilPrints "2" queue
             do! run "access token delete app" |> succeeds
             do! untilPrints "the token is unknown" (fun () -> node.Run $"kv get a --token={app}")
             do! run "kv del door/holder" |> succeeds
             do! waiting.ResponseAsync |> expectStatus StatusCode.Unauthenticated "the wait"
-            let! left = queue ()
-            Expect.equal (left.Output.Trim()) "0" "keys in the queue"
+            let! remaining = queue ()
+            Expect.equal (remaining.Output.Trim()) "0" "keys in the queue"
         })
 
 let tests = testList "locks and rights" [ waiter ]

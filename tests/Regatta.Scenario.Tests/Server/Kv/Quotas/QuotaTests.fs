@@ -15,21 +15,21 @@ open Regatta.Testing.Sites
 /// With a key of two characters, a record counts for 100 bytes.
 let private value = String('v', 66)
 
-let private noSpace = "etcdserver: mvcc: database space exceeded"
+let private noSpaceMessage = "etcdserver: mvcc: database space exceeded"
 
 let private run (node: Node) = runAll node.Run
 
-let private refused (node: Node) (line: string) (reason: string) =
+let private expectRefused (node: Node) (line: string) (reason: string) =
     task {
         let! outcome = node.Run line
         Expect.stringContains (outcome.Errors + outcome.Output) reason line
         Expect.notEqual outcome.Code 0 line
     }
 
-let private shows (node: Node) (line: string) (expected: string) =
+let private expectOutput (node: Node) (line: string) (expected: string) =
     task {
-        let! shown = output (node.Run $"{line} -o simple")
-        Expect.equal (shown.Replace('\t', ' ')) expected line
+        let! printed = output (node.Run $"{line} -o simple")
+        Expect.equal (printed.Replace('\t', ' ')) expected line
     }
 
 /// The text of etcd's RESOURCE_EXHAUSTED; empty if the put succeeds.
@@ -42,7 +42,7 @@ let private etcdPut (node: Node) (key: string) =
             return e.Status.Detail
     }
 
-let private otherApisRefuse (node: Node) (etcd: string) (status: int) =
+let private expectOtherApisRefuse (node: Node) (etcd: string) (status: int) =
     task {
         let! text = etcdPut node "zz"
         use! reply = http.PutAsync($"http://127.0.0.1:{node.Ports.Rest}/v1/kv/default/zz", new StringContent(value))
@@ -50,22 +50,22 @@ let private otherApisRefuse (node: Node) (etcd: string) (status: int) =
     }
 
 let private full =
-    drill "a full table refuses only writes that grow it, and a delete makes room at once" (fun fleet ->
+    onRealNodes "a full table refuses only writes that grow it, and a delete makes room at once" (fun fleet ->
         task {
             let! node = fleet.Leader()
             do! run node [ $"kv put k1 {value}"; "table create other"; "limit set table-size default 1000" ]
             let leases = Etcd.Lease.LeaseClient node.Etcd
-            let! _ = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(ID = 7L, TTL = 600L), patiently ())
+            let! _ = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(ID = 7L, TTL = 600L), withTestTimeout ())
             let! _ = node.Put("k2", value, 7L)
             let! _ = Task.WhenAll [ for key in 10..99 -> etcdPut node (string key) ]
             // A concurrent write can count twice for a moment, and leave room.
             for key in 0..9 do
                 do! etcdPut node $"a{key}" :> Task
 
-            do! shows node "limit list table-size" "table-size default 1000 1000"
-            do! refused node "kv put k3 v" "regatta limit set table-size default"
-            do! refused node $"kv put k1 {value}v" "quota"
-            do! refused node "status" "table 'default' uses at least 90% of its quota"
+            do! expectOutput node "limit list table-size" "table-size default 1000 1000"
+            do! expectRefused node "kv put k3 v" "regatta limit set table-size default"
+            do! expectRefused node $"kv put k1 {value}v" "quota"
+            do! expectRefused node "status" "table 'default' uses at least 90% of its quota"
             let! metrics = node.Metrics()
             Expect.isMatch metrics "regatta_table_quota_used_bytes{.*table=\"default\".*} 1000" "the use"
             Expect.isMatch metrics "regatta_quota_refusals_total{.*quota=\"size\".*} 94" "the refusals"
@@ -73,9 +73,9 @@ let private full =
             let! filled = node.Put("k1", value)
             do! run node [ "kv put k3 v --table other"; "lease renew 7"; "lease revoke 7"; $"kv put k3 {value}" ]
             do! run node [ "limit set table-size default 500"; "kv put k3 shorter"; "kv del 0 z --yes"; "status" ]
-            do! refused node $"table revert default --to {filled} --yes" "quota"
+            do! expectRefused node $"table revert default --to {filled} --yes" "quota"
             do! run node [ "limit set table-size default unlimited"; $"table revert default --to {filled} --yes" ]
-            do! refused node "limit set table-size typo 1" "not found"
+            do! expectRefused node "limit set table-size typo 1" "not found"
         })
 
 let private sites =
@@ -84,23 +84,23 @@ let private sites =
             let nodes = fleet.Site("leader", 3, [ "--tables.names"; "default" ])
             let! _ = Task.WhenAll [ for node in nodes -> node.Start() ]
             let! follower = fleet.Follower nodes[0]
-            do! refused follower "limit set table-size default 100" "leader site"
+            do! expectRefused follower "limit set table-size default 100" "leader site"
             do! run nodes[0] [ "limit set table-size default 100"; $"kv put k0 {value}" ]
 
             for turn in 1..6 do
                 let node, other = nodes[turn % 3], nodes[(turn + 1) % 3]
                 do! run other [ $"kv del k{turn - 1}" ]
                 do! run node [ $"kv put k{turn} {value}" ]
-                do! shows node "limit list table-size" "table-size default 100 100"
-                do! otherApisRefuse node noSpace 507
+                do! expectOutput node "limit list table-size" "table-size default 100 100"
+                do! expectOtherApisRefuse node noSpaceMessage 507
 
-            do! otherApisRefuse follower noSpace 507
+            do! expectOtherApisRefuse follower noSpaceMessage 507
             do! run nodes[1] [ "limit set table-size default 200" ]
             do! run follower [ $"kv put k7 {value}"; "site promote" ]
-            do! refused follower "kv put zz v" "quota"
+            do! expectRefused follower "kv put zz v" "quota"
             do! follower.Stop()
             do! follower.Start()
-            do! refused follower "kv put zz v" "quota"
+            do! expectRefused follower "kv put zz v" "quota"
         })
 
 let private rates =
@@ -118,14 +118,14 @@ let private rates =
             let large = "kv put large " + String('v', 4000)
 
             do! run follower [ asApp large ]
-            do! refused leader (asApp "kv put k v") "'app' has exceeded its write rate"
-            do! refused follower (asApp "lease grant 1h") "'app' has exceeded its write rate"
+            do! expectRefused leader (asApp "kv put k v") "'app' has exceeded its write rate"
+            do! expectRefused follower (asApp "lease grant 1h") "'app' has exceeded its write rate"
             do! run follower [ asApp "kv del large"; asRoot large; asRoot large; large ]
-            do! otherApisRefuse follower "etcdserver: too many requests" 429
+            do! expectOtherApisRefuse follower "etcdserver: too many requests" 429
 
-            do! refused leader (asApp "limit set write-rate app 10/s") "may not"
-            do! refused leader (asApp "limit set table-size default unlimited") "may not"
-            do! shows leader (asApp "limit list write-rate") "write-rate * 1B/s -"
+            do! expectRefused leader (asApp "limit set write-rate app 10/s") "may not"
+            do! expectRefused leader (asApp "limit set table-size default unlimited") "may not"
+            do! expectOutput leader (asApp "limit list write-rate") "write-rate * 1B/s -"
             do! run leader [ asRoot "limit set write-rate app 10/s"; asApp "kv put k v" ]
         })
 
@@ -137,9 +137,9 @@ let private staged =
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world, bake: 1h }]\nhotfix-keys: [h]")
             do! run node [ "table create t"; "limit set table-size t 100"; $"release init t --plan {plan}" ]
             do! run node [ $"kv put k1 {value} --table t@draft" ]
-            do! refused node "kv put k2 v --table t@draft" "regatta limit set table-size t"
+            do! expectRefused node "kv put k2 v --table t@draft" "regatta limit set table-size t"
             do! run node [ "release start t --yes"; "release abort t"; $"release hotfix t h1 {value}" ]
-            do! shows node "limit list table-size" "table-size t 100 200"
+            do! expectOutput node "limit list table-size" "table-size t 100 200"
         })
 
 let private restored =
@@ -150,11 +150,11 @@ let private restored =
             let restore = $"backup restore {backups} --replace --yes"
             do! run node [ $"kv put k1 {value}"; "limit set table-size default 120"; "limit set write-rate app 5/s" ]
             do! run node [ $"backup create {backups}"; "kv del k1"; "limit set table-size default 50"; restore ]
-            do! shows node "limit list table-size" "table-size default 50 100"
+            do! expectOutput node "limit list table-size" "table-size default 50 100"
             let! rebuilt = fleet.Leader()
             do! run rebuilt [ restore ]
-            do! shows rebuilt "limit list write-rate" "write-rate app 5/s -"
-            do! refused rebuilt "kv put k2 v" "(120 bytes)"
+            do! expectOutput rebuilt "limit list write-rate" "write-rate app 5/s -"
+            do! expectRefused rebuilt "kv put k2 v" "(120 bytes)"
         })
 
 let private guide =
@@ -164,8 +164,8 @@ let private guide =
             let page = File.ReadAllLines(Path.Combine(Build.repository, "docs/how-to/quotas.md"))
             let commands = page |> Seq.filter _.StartsWith("regatta ", StringComparison.Ordinal)
             do! run node [ for line in commands -> line.Replace("regatta ", "").Replace("'", "") ]
-            do! shows node "limit list write-rate" "write-rate * 100/s,1048576B/s -"
-            do! shows node "limit list table-size" ""
+            do! expectOutput node "limit list write-rate" "write-rate * 100/s,1048576B/s -"
+            do! expectOutput node "limit list table-size" ""
         })
 
 let tests = testList "quotas" (full :: List.map Tier.medium [ sites; rates; staged; restored; guide ])

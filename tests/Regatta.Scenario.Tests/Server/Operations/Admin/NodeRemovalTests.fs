@@ -6,7 +6,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private itself =
-    drill "a node that is asked to remove itself succeeds, and lists the remaining nodes" (fun fleet ->
+    onRealNodes "a node that is asked to remove itself succeeds, and lists the remaining nodes" (fun fleet ->
         task {
             let site = fleet.Site("leader", 3, [ "--tables.names"; "default" ])
 
@@ -14,12 +14,12 @@ let private itself =
                 node.Launch()
 
             for node in site do
-                do! node.Ready()
+                do! node.WaitForReady()
 
             for id in [ 1; 2 ] do
-                let! listed = site[id - 1].Run $"node remove {id} --yes" |> output
-                let shown = [ 1..3 ] |> List.filter (fun other -> listed.Contains $":{site[other - 1].Ports.Raft}")
-                Expect.equal shown [ id + 1 .. 3 ] "the remaining nodes"
+                let! listing = site[id - 1].Run $"node remove {id} --yes" |> output
+                let listedIds = [ 1..3 ] |> List.filter (fun other -> listing.Contains $":{site[other - 1].Ports.Raft}")
+                Expect.equal listedIds [ id + 1 .. 3 ] "the remaining nodes"
 
             do! site[2].Run "kv put a 1" |> succeeds
         })

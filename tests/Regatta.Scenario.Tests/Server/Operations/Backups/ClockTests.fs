@@ -17,9 +17,9 @@ let private years = TimeSpan.FromDays 3000.
 let private schedule =
     onlySimulated "scheduled backups keep their interval and the newest data while the clock jumps" (fun fleet ->
         task {
-            let place = fleet.Path "backups"
-            let! node = fleet.Leader [ "--backup.storage"; place; "--backup.interval"; "4s"; "--backup.keep"; "2" ]
-            let made () = node.Log.Split("was made in").Length
+            let location = fleet.Path "backups"
+            let! node = fleet.Leader [ "--backup.storage"; location; "--backup.interval"; "4s"; "--backup.keep"; "2" ]
+            let backupCount () = node.Log.Split("was made in").Length
 
             for jump in [ TimeSpan.FromSeconds 20.; TimeSpan.FromHours 12.; years; -years ] do
                 for skew in [ jump; TimeSpan.Zero ] do
@@ -30,18 +30,18 @@ let private schedule =
                         do! node.Start()
 
                     let! revision = node.Put("a", string skew)
-                    let before = made ()
+                    let before = backupCount ()
                     do! sleep 13_000.
-                    Expect.contains [ 3; 4 ] (made () - before) $"backups in three intervals at {skew}, after {jump}"
-                    let! kept = rows place
-                    Expect.equal [ for row in kept -> int64 row[2] ] [ revision; revision ] "the kept revisions"
+                    Expect.contains [ 3; 4 ] (backupCount () - before) $"backups in three intervals at {skew}, after {jump}"
+                    let! retained = rows location
+                    Expect.equal [ for row in retained -> int64 row[2] ] [ revision; revision ] "the kept revisions"
                     do! node.Run "status" |> succeeds
         })
 
 let private unfinished =
     testCase "pruning with a clock that is years ahead spares the files of a backup in progress" (fun () ->
-        use scratch = new Scratch()
-        let files = Directory.CreateDirectory(scratch.Sub "files")
+        use scratch = new TempDirectory()
+        let files = Directory.CreateDirectory(scratch.PathOf "files")
 
         for name, age in [ "new", TimeSpan.Zero; "old", TimeSpan.FromDays 2.; "misdated", -years ] do
             File.WriteAllText(Path.Combine(files.FullName, name), name)
@@ -51,8 +51,8 @@ let private unfinished =
             { new TimeProvider() with
                 member _.GetUtcNow() = DateTimeOffset.UtcNow + years }
 
-        use storage = BackupStorage.Open(scratch.Path, "", ahead)
-        BackupSet(storage, ahead).DeleteAsync(1, false, Threading.CancellationToken.None).Wait()
+        use storage = BackupStorageFactory.Open(scratch.Path, "", ahead)
+        BackupRepository(storage, ahead).PruneAsync(1, false, Threading.CancellationToken.None).Wait()
         Expect.equal [ for file in files.GetFiles() -> file.Name ] [ "new" ] "files")
 
 let private reported =
@@ -78,7 +78,7 @@ let private slowReplies =
         let seconds = ref 0L
 
         let skew =
-            ClockSkew
+            ClockSkewMonitor
                 { new TimeProvider() with
                     member _.TimestampFrequency = 1L
                     member _.GetTimestamp() = seconds.Value
@@ -86,12 +86,12 @@ let private slowReplies =
 
         let behind = "65 seconds behind"
 
-        for offset, there, back, expected in
+        for offset, outboundDelay, returnDelay, expected in
             [ 0L, 500L, 0L, ""; 0L, 0L, 500L, ""; 65L, 0L, 0L, behind; 65L, 0L, 20L, behind; 65L, 20L, 0L, behind; 0L, 1L, 1L, "" ] do
             let sent = seconds.Value
-            seconds.Value <- sent + there + back
-            skew.Record(1L, sent, (sent + there + offset) * 1000L)
-            Expect.equal (string (skew.Describe 1L)) expected $"offset {offset}, delays {there} and {back}")
+            seconds.Value <- sent + outboundDelay + returnDelay
+            skew.Record(1L, sent, (sent + outboundDelay + offset) * 1000L)
+            Expect.equal (string (skew.Describe 1L)) expected $"offset {offset}, delays {outboundDelay} and {returnDelay}")
 
 let private invitation =
     onlySimulated "a join token from a clock that was years ahead is refused" (fun fleet ->
@@ -102,7 +102,7 @@ let private invitation =
             leader.SetClock TimeSpan.Zero
             let shop = fleet.Site("follower", 1, [ "--join"; token ]).Head
             shop.Launch()
-            do! fleet.Logs "the join token is dated in the future"
+            do! fleet.WaitForLog "the join token is dated in the future"
         })
 
 let private release =
@@ -113,15 +113,15 @@ let private release =
             let releases, plan = Releases.ReleasesClient leader.V1, ReleasePlan()
             plan.Rings.AddRange [ for name in [ "canary"; "world" ] -> RingPlan(Name = name, BakeMs = 3_600_000UL) ]
             plan.Rings[0].Sites.Add "lab"
-            let! _ = releases.InitAsync(InitReleasesRequest(Table = "default", Plan = plan), patiently ())
+            let! _ = releases.InitAsync(InitReleasesRequest(Table = "default", Plan = plan), withTestTimeout ())
             do! leader.Run "kv put a 1 -t default@draft" |> succeeds
-            let! _ = releases.StartAsync(StartReleaseRequest(Table = "default"), patiently ())
+            let! _ = releases.StartAsync(StartReleaseRequest(Table = "default"), withTestTimeout ())
             do! sleep 20_000.
             do! shop.Stop()
             leader.SetClock(TimeSpan.FromHours -3.)
-            let! _ = releases.PromoteAsync(ReleaseStepRequest(Table = "default"), patiently ())
-            let status () = releases.StatusAsync(ReleaseStatusRequest(Table = "default"), patiently ()).ResponseAsync
-            do! eventually "the release waits" (fun found -> (string found).Contains "missing: shop (silent)") status
+            let! _ = releases.PromoteAsync(ReleaseStepRequest(Table = "default"), withTestTimeout ())
+            let status () = releases.StatusAsync(ReleaseStatusRequest(Table = "default"), withTestTimeout ()).ResponseAsync
+            do! eventually "the release waits" (fun current -> (string current).Contains "missing: shop (silent)") status
         })
 
 let tests =

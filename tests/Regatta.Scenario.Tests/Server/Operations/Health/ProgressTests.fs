@@ -13,7 +13,7 @@ open Regatta.Scenario.Tests.Trees
 open Regatta.Protocol
 open Regatta.Testing.Sites
 
-let private passes (seconds: int) = sleep (1000. * float seconds)
+let private sleepSeconds (seconds: int) = sleep (1000. * float seconds)
 let private dropPackets (link: Link) = link.Delay(TimeSpan.FromHours 1.)
 let private endpoints (nodes: Node list) = nodes |> List.map _.Endpoint |> String.concat ","
 let private runAt (nodes: Node list) (line: string) = regatta $"{line} --timeout 5s --endpoints {endpoints nodes}"
@@ -33,10 +33,10 @@ let private leaderSite (fleet: Fleet) =
 let private startLinked (fleet: Fleet) (site: Node list) (target: Node) =
     task {
         let links = [ for _ in site -> fleet.Link() ]
-        List.iter2 (fun (node: Node) link -> node.Launch(by link target)) site links
+        List.iter2 (fun (node: Node) link -> node.Launch(viaLink link target)) site links
 
         for node in site do
-            do! node.Ready()
+            do! node.WaitForReady()
 
         return links
     }
@@ -63,10 +63,10 @@ let private expectValue (expected: string) (nodes: Node list) =
     }
 
 /// Runs `kv watch` during the steps, and returns the values and the warnings that it printed.
-let private watchingWith (options: string list) (nodes: Node list) (steps: unit -> Task<unit>) =
+let private watchDuringWith (options: string list) (nodes: Node list) (steps: unit -> Task<unit>) =
     task {
         use printed = new MemoryStream()
-        use warnings = new Printed()
+        use warnings = new OutputBuffer()
         use interrupt = new CancellationTokenSource()
 
         let watch =
@@ -85,7 +85,7 @@ let private watchingWith (options: string list) (nodes: Node list) (steps: unit 
         return [ for line in lines -> line.TrimEnd().Split('\t')[3] ], string warnings
     }
 
-let private watching = watchingWith []
+let private watchDuring = watchDuringWith []
 
 let private faults: (string * (Node -> unit)) list =
     [ "is cut off from its peers", _.Isolate()
@@ -106,9 +106,9 @@ let private failovers =
               onlySimulated $"a follower site goes on if node {broken + 1} of the leader site {name}" (fun fleet ->
                   task {
                       let! eu = leaderSite fleet
-                      let! us = below fleet "us" eu []
+                      let! us = startFollowerOf fleet "us" eu []
                       inject eu[broken]
-                      do! Task.WhenAll(writeNew eu[(broken + 1) % 3], passes 15)
+                      do! Task.WhenAll(writeNew eu[(broken + 1) % 3], sleepSeconds 15)
                       do! expectValue "new" [ us ]
                       do! runAt [ us ] "kv put k forwarded" |> succeeds
                   })
@@ -118,14 +118,14 @@ let private failovers =
                   let! eu = leaderSite fleet
 
                   let! values, _ =
-                      watching eu (fun () ->
+                      watchDuring eu (fun () ->
                           inject eu[0]
-                          task { do! Task.WhenAll(writeNew eu[1], passes 15) })
+                          task { do! Task.WhenAll(writeNew eu[1], sleepSeconds 15) })
 
                   Expect.equal values [ "old"; "new" ] "each change once"
                   do! expectValue "new" eu
-                  let! listed = runAt eu "kv get --prefix k" |> output
-                  Expect.stringContains listed "new" "the listing"
+                  let! listing = runAt eu "kv get --prefix k" |> output
+                  Expect.stringContains listing "new" "the listing"
                   do! runAll (runAt eu) [ "kv put k 1"; "kv get k --consistency site"; "table create more"; "lease list" ]
               })
 
@@ -141,12 +141,12 @@ let private failovers =
                       eventually "the majority changes a rule" (fun run -> run.Code = 0) (fun () ->
                           asRoot eu.Tail "access grant app * admin")
 
-                  do! passes 15
+                  do! sleepSeconds 15
                   do! runAll (asRoot eu.Tail) [ "table create new"; "kv put -t new k 1" ]
                   let! app = asRoot eu.Tail "access token create app" |> output
                   do! runAll (asRoot eu) [ "kv get -t new k"; "kv get -t new --prefix k" ]
                   do! runAt eu $"kv put k 2 --token {app.Trim()}" |> succeeds
-                  let! values, _ = watchingWith [ "-t"; "new"; "--token"; root.Trim() ] eu (fun () -> Task.FromResult())
+                  let! values, _ = watchDuringWith [ "-t"; "new"; "--token"; root.Trim() ] eu (fun () -> Task.FromResult())
                   Expect.equal values [ "1" ] "the watch"
               })
 
@@ -157,7 +157,7 @@ let private failovers =
                   do! Fleet.Start us
                   inject us[0]
                   do! eu.Run "table create more" |> succeeds
-                  do! passes 15
+                  do! sleepSeconds 15
                   do! runAll (runAt us) [ "site promote --yes"; "kv put k 1" ]
               })
 
@@ -166,13 +166,13 @@ let private failovers =
                   let! eu = leaderSite fleet
                   use holder = clientOf eu.Tail
                   use waiter = clientOf eu
-                  let! held = holder.Leases.LockAsync("default", bytes "job", 600L, CancellationToken.None)
+                  let! heldLock = holder.Leases.LockAsync("default", bytes "job", 600L, CancellationToken.None)
                   let waiting = waiter.Leases.LockAsync("default", bytes "job", 600L, CancellationToken.None)
-                  do! passes 1
+                  do! sleepSeconds 1
                   inject eu[0]
-                  let limit = passes 15
+                  let limit = sleepSeconds 15
                   do! writeNew eu[1]
-                  do! held.DisposeAsync()
+                  do! heldLock.DisposeAsync()
                   do! limit
                   Expect.isTrue waiting.IsCompletedSuccessfully "the waiter has the lock"
                   let! next = waiting
@@ -190,19 +190,19 @@ let private staleSite =
             dead.Freeze()
             dropPackets eu.Link
             do! writeNew eu
-            let! values, warnings = watching [ us; dead ] (fun () -> task { do! passes 40 })
+            let! values, warnings = watchDuring [ us; dead ] (fun () -> task { do! sleepSeconds 40 })
             Expect.equal values [ "old" ] "without a better endpoint"
             Expect.stringContains warnings "s stale" "the warning"
             do! expectValue "old" [ us; dead ]
 
-            let! values, _ = watching [ us; dead; eu ] (fun () -> task { do! passes 15 })
+            let! values, _ = watchDuring [ us; dead; eu ] (fun () -> task { do! sleepSeconds 15 })
             Expect.equal values [ "old"; "new" ] "with a better endpoint"
             do! expectValue "new" [ us; dead; eu ]
             do! runAt [ us; eu ] "kv put k 1" |> succeeds
 
             do! us.Stop()
             do! us.Start()
-            let! _, warnings = watching [ us ] (fun () -> task { do! passes 30 })
+            let! _, warnings = watchDuring [ us ] (fun () -> task { do! sleepSeconds 30 })
             Expect.stringContains warnings "unknown staleness" "the warning after a restart"
             do! expectValue "1" [ us; eu ]
         })
@@ -213,9 +213,9 @@ let private hungDisk =
             let! eu = leaderSite fleet
             let headers = Metadata()
             headers.Add("hasleader", "true")
-            use watch = Etcd.Watch.WatchClient(eu[0].Etcd).Watch(headers, deadlineIn patience)
+            use watch = Etcd.Watch.WatchClient(eu[0].Etcd).Watch(headers, deadlineIn testTimeout)
             eu[0].HangDisk true
-            do! Task.WhenAll(writeNew eu[1], passes 30)
+            do! Task.WhenAll(writeNew eu[1], sleepSeconds 30)
             do! expectReady [ false; true; true ] eu
             do! expectProblem "node 1: the disk has stalled" eu
             do! expectStatus StatusCode.Unavailable "the watch" (watch.ResponseStream.MoveNext CancellationToken.None)
@@ -230,7 +230,7 @@ let private lastNode =
             let! eu = fleet.Leader()
             do! eu.Run "kv put k old" |> succeeds
             eu.HangDisk true
-            do! Task.WhenAll(runAt [ eu ] "kv put k new", passes 30)
+            do! Task.WhenAll(runAt [ eu ] "kv put k new", sleepSeconds 30)
             do! expectReady [ true ] [ eu ]
             do! expectProblem "node 1: the disk has stalled" [ eu ]
             do! expectValue "old" [ eu ]
@@ -244,12 +244,12 @@ let private lostLink =
                   let! eu = fleet.Leader(named "eu")
                   let us = fleet.FollowerSite([ eu ], 3, named "us")
                   let! links = startLinked fleet us eu
-                  let! shop = below fleet "shop" us (blindTo [ eu ])
+                  let! shop = startFollowerOf fleet "shop" us (withoutRouteTo [ eu ])
                   dropPackets links[broken]
-                  do! passes 15
+                  do! sleepSeconds 15
                   do! runAt (us[broken] :: List.removeAt broken us) "kv put k 1" |> succeeds
                   do! runAt [ shop ] "kv put k 2" |> succeeds
-                  do! passes 15
+                  do! sleepSeconds 15
                   do! expectReady [ for index in 0..2 -> index <> broken ] us
                   do! expectProblem $"us: node {broken + 1}: cut off" (eu :: us)
               }) ]
@@ -265,7 +265,7 @@ let private cutOffSite =
                 eu.Link.Delay delay
 
                 for _ in 1..40 do
-                    do! passes 1
+                    do! sleepSeconds 1
                     do! expectReady [ true; true; true ] us
         })
 
@@ -275,15 +275,15 @@ let private lostWitnesses =
             let eu = fleet.LeaderSite(3, named "eu")
             let others = [ for name in [ "us"; "asia" ] -> fleet.FollowerSite(eu, 1, named name).Head ]
             let links = [ for _ in others -> fleet.Link() ]
-            eu[0].Launch [ "--replication.connect-to"; List.map2 by links others |> List.map List.last |> String.concat "," ]
+            eu[0].Launch [ "--replication.connect-to"; List.map2 viaLink links others |> List.map List.last |> String.concat "," ]
             do! Fleet.Start(eu.Tail @ others)
-            do! says "will be" eu[0].Run "site witnesses eu,us,asia --dry-run"
+            do! waitForOutput "will be" eu[0].Run "site witnesses eu,us,asia --dry-run"
             do! runAll eu[0].Run [ "site witnesses eu,us,asia --yes"; "table move-leader default --to 1" ]
             links |> List.iter dropPackets
-            do! passes 15
+            do! sleepSeconds 15
             do! runAt eu "kv put k 1" |> succeeds
             do! runAt others "kv put k 2" |> succeeds
-            do! passes 15
+            do! sleepSeconds 15
             do! expectReady [ false; true; true ] eu
             do! expectProblem "eu: node 1: cut off" eu
             let! status = eu[1].Run "status"

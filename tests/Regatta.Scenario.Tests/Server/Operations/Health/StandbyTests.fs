@@ -6,7 +6,7 @@ open Regatta.Scenario.Tests.Inviting
 open Regatta.Testing.Sites
 
 let private authority (address: string) = System.Uri(address).Authority
-let private healthy (sites: int) (node: Node) = untilPrints $"Healthy: {sites} sites" (fun () -> node.Run "status")
+let private waitForHealthy (sites: int) (node: Node) = untilPrints $"Healthy: {sites} sites" (fun () -> node.Run "status")
 
 /// The leader site eu, the standby us, and a site shop whose own way to us is closed.
 let private withBlockedShop (fleet: Fleet) (hasRelay: bool) =
@@ -14,11 +14,11 @@ let private withBlockedShop (fleet: Fleet) (hasRelay: bool) =
         let! eu = fleet.Leader(named "eu")
         let! us = fleet.Follower(eu, named "us")
         let! relay = fleet.Follower(eu, named "relay")
-        let way = fleet.Link()
-        let detour = [ "--replication.connect-to"; $"{authority us.AddressForSites}={authority way.Address}" ]
+        let link = fleet.Link()
+        let detour = [ "--replication.connect-to"; $"{authority us.ReplicationAddress}={authority link.Address}" ]
         let! shop = fleet.Follower((if hasRelay then relay else eu), named "shop" @ detour)
         do! sleep 240_000.
-        return eu, us, shop, way
+        return eu, us, shop, link
     }
 
 let private byLeaderSite =
@@ -26,12 +26,12 @@ let private byLeaderSite =
         task {
             let! eu = fleet.Leader(named "eu")
             let! us = fleet.Follower(eu, named "us")
-            do! healthy 2 us
+            do! waitForHealthy 2 us
             us.Link.Close()
 
             do!
                 us.Run "site promote --skip-sites eu"
-                |> fails $"leader site cannot reach this standby at {authority us.AddressForSites}"
+                |> expectFailure $"leader site cannot reach this standby at {authority us.ReplicationAddress}"
 
             do! eu.Run "kv put tea 3" |> succeeds
             us.Reconnect()
@@ -43,10 +43,10 @@ let private wrongAddress =
         task {
             let! eu = fleet.Leader(named "eu")
             let wrong = fleet.Link()
-            wrong.LeadTo(Some eu.Ports.Replication)
+            wrong.ForwardTo(Some eu.Ports.Replication)
             let! us = fleet.Follower(eu, named "us" @ [ "--replication.advertise-address"; wrong.Address ])
-            do! prints "eu cannot reach this standby" (fun () -> eu.Run "status")
-            do! us.Run "site promote" |> fails "another site answers there"
+            do! waitForOutput "eu cannot reach this standby" (fun () -> eu.Run "status")
+            do! us.Run "site promote" |> expectFailure "another site answers there"
         })
 
 let private slowLink =
@@ -57,7 +57,7 @@ let private slowLink =
             do! Fleet.Start us
             do! sleep 5000.
             us[0].Link.Close()
-            us[1].Link.Break()
+            us[1].Link.ResetConnections()
             us[1].Link.Delay(System.TimeSpan.FromSeconds 1.)
             us[2].Link.Close()
             do! us[0].Run "site promote" |> succeeds
@@ -66,27 +66,27 @@ let private slowLink =
 let private reported =
     onlySimulated "status names a follower site that cannot reach a standby, until it can" (fun fleet ->
         task {
-            let! eu, us, shop, way = withBlockedShop fleet false
+            let! eu, us, shop, link = withBlockedShop fleet false
 
             for node in [ eu; us; shop ] do
-                do! prints "shop cannot reach this standby" (fun () -> node.Run "status")
+                do! waitForOutput "shop cannot reach this standby" (fun () -> node.Run "status")
 
-            way.LeadTo(Some us.Ports.Replication)
-            do! healthy 4 eu
+            link.ForwardTo(Some us.Ports.Replication)
+            do! waitForHealthy 4 eu
         })
 
 let private overridden =
-    [ for how in [ "skipped"; "offline" ] ->
-          onlySimulated $"a follower site that cannot reach a standby blocks its promotion, unless it is {how}" (fun fleet ->
+    [ for scenario in [ "skipped"; "offline" ] ->
+          onlySimulated $"a follower site that cannot reach a standby blocks its promotion, unless it is {scenario}" (fun fleet ->
               task {
                   let! _, us, shop, _ = withBlockedShop fleet false
-                  do! us.Run "site promote --skip-sites relay" |> fails "shop cannot reach this standby"
+                  do! us.Run "site promote --skip-sites relay" |> expectFailure "shop cannot reach this standby"
 
-                  if how = "offline" then
+                  if scenario = "offline" then
                       do! shop.Stop()
                       do! sleep 11_000.
 
-                  do! us.Run(if how = "skipped" then "site promote --skip-sites sh*" else "site promote") |> succeeds
+                  do! us.Run(if scenario = "skipped" then "site promote --skip-sites sh*" else "site promote") |> succeeds
               }) ]
 
 let private relayed =
@@ -95,7 +95,7 @@ let private relayed =
             let! eu, us, shop, _ = withBlockedShop fleet true
             do! eu.Run "status" |> succeeds
             do! us.Run "site promote" |> succeeds
-            do! Trees.spreads us [ shop ]
+            do! Trees.writeAndReplicate us [ shop ]
         })
 
 let private returned =

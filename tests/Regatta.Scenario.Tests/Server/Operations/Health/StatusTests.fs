@@ -9,9 +9,9 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private shows (node: Node) text = untilPrints text (fun () -> node.Run "status")
+let private waitForStatus (node: Node) text = untilPrints text (fun () -> node.Run "status")
 
-let private expect code (patterns: string list) (running: System.Threading.Tasks.Task<Outcome>) =
+let private expectOutcome code (patterns: string list) (running: System.Threading.Tasks.Task<Outcome>) =
     task {
         let! status = running
         Expect.equal status.Code code (status.Output + status.Errors)
@@ -21,24 +21,24 @@ let private expect code (patterns: string list) (running: System.Threading.Tasks
     }
 
 /// Runs the suggested command that starts with these words.
-let private follow (node: Node) (words: string) =
+let private runSuggested (node: Node) (words: string) =
     task {
         let! status = node.Run "status"
         return! regatta (Regex.Match(status.Output, $": regatta ({words}.*)").Groups[1].Value)
     }
 
 let private nodes =
-    drill "names a stopped node, then the lost majority, and waits until the site is back" (fun fleet ->
+    onRealNodes "names a stopped node, then the lost majority, and waits until the site is back" (fun fleet ->
         task {
             let site = fleet.Site("leader", 3, [ "--tables.names"; "default" ])
             site |> List.iter _.Launch()
-            do! site[0].Run "status --wait 90s" |> expect ExitCode.Ok [ "^Healthy: 1 site, 3 nodes" ]
+            do! site[0].Run "status --wait 90s" |> expectOutcome ExitCode.Ok [ "^Healthy: 1 site, 3 nodes" ]
             do! site[2].Stop()
-            do! shows site[0] "2/3"
-            do! site[0].Run "status" |> expect ExitCode.Failed [ @"\* default: node 3 "; @"\n3 +\S+ +unreachable" ]
+            do! waitForStatus site[0] "2/3"
+            do! site[0].Run "status" |> expectOutcome ExitCode.Failed [ @"\* default: node 3 "; @"\n3 +\S+ +unreachable" ]
             do! site[1].Stop()
-            do! shows site[0] "PROBLEMS\n* default: no majority: node 1 reaches 1 of 3 nodes"
-            do! follow site[0] "node list" |> succeeds
+            do! waitForStatus site[0] "PROBLEMS\n* default: no majority: node 1 reaches 1 of 3 nodes"
+            do! runSuggested site[0] "node list" |> succeeds
             site.Tail |> List.iter _.Launch()
             do! site[0].Run "status --wait 90s" |> succeeds
         })
@@ -49,24 +49,28 @@ let private sites =
             let! eu = fleet.Leader(named "eu")
             let! us = fleet.Follower(eu, named "us")
             let! asia = fleet.Follower(eu, named "asia")
-            do! shows us "Healthy: 3 sites"
+            do! waitForStatus us "Healthy: 3 sites"
             do! asia.Stop()
             eu.Link.Close()
             do! eu.Run "kv put unreplicated 1" |> succeeds
             do! eu.Stop()
-            do! shows us "eu: the leader site is down"
-            do! shows us "NOT CHECKED\n* asia"
-            do! us.Run "status" |> expect ExitCode.Failed [ @"asia +follower +unknown +\? +\d\d+s +\?"; "default +leader_unreachable" ]
-            do! follow us "site promote" |> succeeds
+            do! waitForStatus us "eu: the leader site is down"
+            do! waitForStatus us "NOT CHECKED\n* asia"
+
+            do!
+                us.Run "status"
+                |> expectOutcome ExitCode.Failed [ @"asia +follower +unknown +\? +\d\d+s +\?"; "default +leader_unreachable" ]
+
+            do! runSuggested us "site promote" |> succeeds
 
             do! us.Run "site promote --force --yes" |> succeeds
-            let! reply = V1Ext.Site.SiteClient(us.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
+            let! reply = V1Ext.Site.SiteClient(us.V1).SitesAsync(V1Ext.SitesRequest(), withTestTimeout ())
             Expect.equal [ for site in reply.Sites -> site.Name, site.Leads ] [ "us", true; "asia", false; "eu", false ] "one leader site"
             Expect.isGreaterThan reply.Sites[1].StalenessMs reply.Sites[1].AgeMs "the staleness of a dead site, for every client"
 
             eu.Launch()
-            do! shows us "discarded when another site was promoted\n"
-            do! follow us "site surplus" |> expect ExitCode.Ok [ "unreplicated" ]
+            do! waitForStatus us "discarded when another site was promoted\n"
+            do! runSuggested us "site surplus" |> expectOutcome ExitCode.Ok [ "unreplicated" ]
         })
 
 let private rights =
@@ -78,11 +82,11 @@ let private rights =
             do! node.Run $"access grant root * admin --token={root}" |> succeeds
             do! node.Run $"access grant app default read --token={root}" |> succeeds
             let! app = node.Run $"access token create app --token={root}" |> output
-            do! node.Run $"status --token={root}" |> expect ExitCode.Ok [ @"secret +ok +\d" ]
+            do! node.Run $"status --token={root}" |> expectOutcome ExitCode.Ok [ @"secret +ok +\d" ]
 
             do!
                 node.Run $"status --wait 1h --token={app}"
-                |> expect ExitCode.Unchecked [ "^Unknown"; @"default +ok +\d"; @"secret +ok +\? +\?" ]
+                |> expectOutcome ExitCode.Unchecked [ "^Unknown"; @"default +ok +\d"; @"secret +ok +\? +\?" ]
         })
 
 let private backups =
@@ -90,20 +94,20 @@ let private backups =
         task {
             let storage = fleet.Path "backups"
             let! node = fleet.Leader [ "--backup.storage"; storage ]
-            do! shows node "s old"
+            do! waitForStatus node "s old"
             do! node.Stop()
             Directory.Delete(storage, true)
             File.WriteAllText(storage, "not a directory")
             do! node.Start()
-            do! shows node "the last scheduled backup failed"
-            do! node.Run "status" |> expect ExitCode.Failed [ "none found" ]
+            do! waitForStatus node "the last scheduled backup failed"
+            do! node.Run "status" |> expectOutcome ExitCode.Failed [ "none found" ]
         })
 
 let private certificates =
-    drill "names a certificate that expires within a week" (fun fleet ->
+    onRealNodes "names a certificate that expires within a week" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             issued.Issue("ca", "node", [ "127.0.0.1" ])
             issued.Trust("trusted", [ "ca" ])
             let files = issued.Files(Some "node", "trusted")
@@ -111,14 +115,14 @@ let private certificates =
 
             do!
                 SiteRightsTests.runAs files node "status"
-                |> expect ExitCode.Failed [ "a certificate expires at .*node.crt"; @"\dh left" ]
+                |> expectOutcome ExitCode.Failed [ "a certificate expires at .*node.crt"; @"\dh left" ]
         })
 
 let private revoked =
     simulated "says at a forgotten site that it is refused, and does not call the leader site down" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             let files name = issued.Files(Some name, "ca")
 
             for name in [ "home"; "edge" ] do
@@ -142,11 +146,11 @@ let private interrupted =
             let! us = fleet.Follower(eu, named "us")
             let! relay = fleet.Follower(eu, named "hub")
             let! edge = fleet.Follower(relay, named "edge")
-            do! shows edge "Healthy: 4 sites"
+            do! waitForStatus edge "Healthy: 4 sites"
             do! fleet.StopAt("HandedOver", us, fun () -> us.Run "site promote")
 
             for node in [ edge; relay; eu ] do
-                do! shows node "us: the leader site is down"
+                do! waitForStatus node "us: the leader site is down"
                 let! status = node.Run "status"
                 Expect.isFalse (status.Output.Contains ": the site is down") status.Output
         })

@@ -10,37 +10,37 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
-let private count = 5000
+let private keyCount = 5000
 
 /// Returns a test for whether one of the nodes has logged the text since this call.
-let private logs (text: string) (nodes: Node list) =
+let private watchLogsFor (text: string) (nodes: Node list) =
     let lines () = nodes |> Seq.collect _.Log.Split('\n') |> Seq.filter _.Contains(text)
     let before = set (lines ())
     fun () -> not (Seq.forall before.Contains (lines ()))
 
 /// Polls faster than `until`, because the steps follow each other within milliseconds.
-let private awaitStep (command: Background) (isReached: unit -> bool) =
+let private awaitStep (command: BackgroundProcess) (isReached: unit -> bool) =
     task {
         let elapsed = stopwatch ()
 
         while not (isReached ()) do
-            if elapsed () > patience then failtest $"the step was not reached: %A{command.Lines}"
+            if elapsed () > testTimeout then failtest $"the step was not reached: %A{command.Lines}"
             do! sleep 1.
     }
 
-let private kills (size: int) =
+let private killTest (size: int) =
     onProcesses $"sites of {size} have the whole old or new table, and a repeat succeeds" (fun fleet ->
         task {
-            let draw = Random Seed.current
+            let random = Random Seed.current
             let home = fleet.LeaderSite(size, [])
             do! Fleet.Start home
-            do! home[0].Run(replaceBy fleet count 0) |> succeeds
+            do! home[0].Run(replaceCommand fleet keyCount 0) |> succeeds
             let edge = fleet.FollowerSite(home, size, [])
             do! Fleet.Start edge
             let slow = fleet.Link()
-            slow.LeadTo(Some home[0].Ports.Clients)
+            slow.ForwardTo(Some home[0].Ports.Clients)
             slow :: List.map (fun (node: Node) -> node.Link) home |> List.iter _.Delay(TimeSpan.FromMilliseconds 20.)
-            let any (nodes: Node list) = [ nodes[draw.Next size] ]
+            let any (nodes: Node list) = [ nodes[random.Next size] ]
 
             // Without nodes, only the command is killed.
             let rounds =
@@ -54,12 +54,12 @@ let private kills (size: int) =
                    "fetching snapshot", edge, edge
                    "is staged", edge, any edge |]
 
-            draw.Shuffle rounds
+            random.Shuffle rounds
 
             for round, (step, site, victims) in Array.indexed rounds do
-                let old, line = 2 * round, replaceBy fleet count (2 * round + 1)
-                let isLogged = logs (if step = "upload" then "Table restore/default" else step) site
-                use command = new Background(Build.regatta, [ yield! line.Split ' '; "--endpoints"; Uri(slow.Address).Authority ])
+                let old, line = 2 * round, replaceCommand fleet keyCount (2 * round + 1)
+                let isLogged = watchLogsFor (if step = "upload" then "Table restore/default" else step) site
+                use command = new BackgroundProcess(Build.regatta, [ yield! line.Split ' '; "--endpoints"; Uri(slow.Address).Authority ])
                 do! awaitStep command (fun () -> (step = "upload" && isBuilding home[0]) || isLogged ())
                 do! Task.WhenAll [| for node in victims -> node.Process.Kill() :> Task |]
                 command.Kill()
@@ -71,19 +71,19 @@ let private kills (size: int) =
                 let running = List.except down (home @ edge)
 
                 for node in running do
-                    let! version = versionAt count V1.Consistency.Local node
+                    let! version = versionAt keyCount V1.Consistency.Local node
                     Expect.contains [ old; old + 1 ] version $"the version after a kill at '{step}' (seed {Seed.current})"
 
                 do!
                     eventually "the site has elected its leaders" (fun read -> read.Code = 0) (fun () ->
                         running[0].Run(line + " --dry-run"))
 
-                do! running[0].Run(replaceBy fleet count (old + 2)) |> succeeds
+                do! running[0].Run(replaceCommand fleet keyCount (old + 2)) |> succeeds
                 do! Fleet.Start down
 
                 for node in home @ edge do
-                    do! reach count (old + 2) [ node ]
-                    do! isTidy node
+                    do! waitForVersion keyCount (old + 2) [ node ]
+                    do! waitForCleanup node
         })
 
-let tests = testList "kills during a replacement" [ Tier.medium (kills 1); Tier.medium (kills 3) ]
+let tests = testList "kills during a replacement" [ Tier.medium (killTest 1); Tier.medium (killTest 3) ]

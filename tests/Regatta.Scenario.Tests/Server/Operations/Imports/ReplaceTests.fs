@@ -12,13 +12,13 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private refuses (node: Node) (line: string) (reason: string) =
+let private expectRefused (node: Node) (line: string) (reason: string) =
     task {
         let! outcome = node.Run line
         Expect.isTrue (outcome.Code <> 0 && outcome.Errors.Contains reason) $"`{line}` fails with '{reason}': {outcome}"
     }
 
-let private prints (node: Node) (line: string) (expected: string) =
+let private expectPrints (node: Node) (line: string) (expected: string) =
     task {
         let! printed = node.Run line |> output
         Expect.stringContains printed expected line
@@ -33,21 +33,21 @@ let private stage fleet =
     + file fleet "plan.yaml" "rings: [{ name: canary, sites: [default], bake: 1h }, { name: world, bake: 1h }]"
 
 let private massDelete =
-    drill "the limit of a tenth counts the keys that vanish, also if as many are added" (fun fleet ->
+    onRealNodes "the limit of a tenth counts the keys that vanish, also if as many are added" (fun fleet ->
         task {
             let! node = fleet.Leader()
-            do! node.Run(replaceBy fleet 5000 1000) |> succeeds
-            do! refuses node (replaceBy fleet 5000 1501) "lacks 501 of the 5000 keys"
-            do! refuses node (replaceBy fleet 5000 499 + " --dry-run") "lacks 501 of the 5000 keys"
-            do! refuses node (replaceBy fleet 0 0) "lacks 5000 of the 5000 keys"
-            do! prints node (replaceBy fleet 5000 1500 + " --dry-run") "500 keys"
-            do! reach 5000 1000 [ node ]
-            do! prints node (replaceBy fleet 5000 1500 + " -o json") "\"deleted\":500"
-            do! reach 5000 1500 [ node ]
-            do! node.Run(replaceBy fleet 0 0 + " --max-delete-percent 100") |> succeeds
-            do! node.Run(replaceBy fleet 3 1) |> succeeds
-            do! reach 3 1 [ node ]
-            do! isTidy node
+            do! node.Run(replaceCommand fleet 5000 1000) |> succeeds
+            do! expectRefused node (replaceCommand fleet 5000 1501) "lacks 501 of the 5000 keys"
+            do! expectRefused node (replaceCommand fleet 5000 499 + " --dry-run") "lacks 501 of the 5000 keys"
+            do! expectRefused node (replaceCommand fleet 0 0) "lacks 5000 of the 5000 keys"
+            do! expectPrints node (replaceCommand fleet 5000 1500 + " --dry-run") "500 keys"
+            do! waitForVersion 5000 1000 [ node ]
+            do! expectPrints node (replaceCommand fleet 5000 1500 + " -o json") "\"deleted\":500"
+            do! waitForVersion 5000 1500 [ node ]
+            do! node.Run(replaceCommand fleet 0 0 + " --max-delete-percent 100") |> succeeds
+            do! node.Run(replaceCommand fleet 3 1) |> succeeds
+            do! waitForVersion 3 1 [ node ]
+            do! waitForCleanup node
         })
 
 let private refusals =
@@ -57,24 +57,24 @@ let private refusals =
             let! follower = fleet.Follower node
             let importing name (line: string) = "import --replace --yes " + file fleet name ("""{"key":"a","value":""}""" + "\n" + line)
             let malformed = importing "malformed" "{"
-            do! node.Run(replaceBy fleet 20 1) |> succeeds
-            do! refuses node malformed "line 2"
-            do! refuses node (importing "large" $"""{{"key":"b","value":"{String('x', 4097)}"}}""") "the limit is 4096"
-            do! refuses follower malformed "not the leader site"
-            do! refuses node (malformed + " --continue") "--continue"
-            do! refuses node (malformed + " --prune") "--prune"
-            do! refuses node (malformed.Replace("--yes", "")) "--yes"
-            do! runAll node.Run [ "limit set table-size default 2780"; replaceBy fleet 20 2 ]
-            do! refuses node (replaceBy fleet 21 2) "quota"
+            do! node.Run(replaceCommand fleet 20 1) |> succeeds
+            do! expectRefused node malformed "line 2"
+            do! expectRefused node (importing "large" $"""{{"key":"b","value":"{String('x', 4097)}"}}""") "the limit is 4096"
+            do! expectRefused follower malformed "not the leader site"
+            do! expectRefused node (malformed + " --continue") "--continue"
+            do! expectRefused node (malformed + " --prune") "--prune"
+            do! expectRefused node (malformed.Replace("--yes", "")) "--yes"
+            do! runAll node.Run [ "limit set table-size default 2780"; replaceCommand fleet 20 2 ]
+            do! expectRefused node (replaceCommand fleet 21 2) "quota"
             do! node.Run(stage fleet) |> succeeds
-            do! refuses node malformed "staged releases"
-            do! refuses node (malformed + " --table default@draft") "staged releases"
-            do! reach 20 2 [ node ]
+            do! expectRefused node malformed "staged releases"
+            do! expectRefused node (malformed + " --table default@draft") "staged releases"
+            do! waitForVersion 20 2 [ node ]
 
-            use load = V1Ext.Import.ImportClient(node.V1).Load(patiently ())
+            use load = V1Ext.Import.ImportClient(node.V1).Load(withTestTimeout ())
             do! load.RequestStream.WriteAsync(V1Ext.ImportLoadRequest(Table = "moving", Source = "etcd", Revision = 1L))
             let! _ = load.ResponseStream.MoveNext CancellationToken.None
-            do! refuses node (malformed + " --table moving") "migrate finish"
+            do! expectRefused node (malformed + " --table moving") "migrate finish"
         })
 
 let private historyBreak =
@@ -82,15 +82,15 @@ let private historyBreak =
         task {
             let! node = fleet.Leader()
             let! finish = beginReplace node (Metadata())
-            let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), patiently ())
+            let! lease = Etcd.Lease.LeaseClient(node.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), withTestTimeout ())
             let! lost = node.Put("a", "old", lease.ID)
             let! status = finish true [ "a" ]
             Expect.equal status.StatusCode StatusCode.OK status.Detail
-            let! read = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a"), patiently ())
+            let! read = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "a"), withTestTimeout ())
             Expect.equal (read.Kvs[0].Value, read.Kvs[0].Lease) (bytes "new", 0L) "the key"
             Expect.isGreaterThan read.Kvs[0].ModRevision lost "its revision"
             do! node.Put("b", "", lease.ID) |> expectStatus StatusCode.NotFound "the lease"
-            do! runAll node.Run [ replaceBy fleet 1 1 + " --table created"; $"kv get {key 1} --table created" ]
+            do! runAll node.Run [ replaceCommand fleet 1 1 + " --table created"; $"kv get {key 1} --table created" ]
         })
 
 let private writeRate =
@@ -99,7 +99,7 @@ let private writeRate =
             let! node = fleet.Leader()
             do! node.Run "limit set write-rate * 20000B/s" |> succeeds
             let elapsed = stopwatch ()
-            do! node.Run(replaceBy fleet 3000 1) |> succeeds
+            do! node.Run(replaceCommand fleet 3000 1) |> succeeds
             Expect.isGreaterThan (elapsed().TotalSeconds) 10. "simulated seconds"
         })
 
@@ -119,10 +119,10 @@ let private badStreams =
                 let! status = finish isLast keys
                 Expect.stringContains status.Detail reason "the refusal"
 
-            do! prints node "kv get a" "old"
+            do! expectPrints node "kv get a" "old"
         })
 
-let private overtaken (change: string, reason: string, lines: Fleet -> string list) =
+let private overtakenUploadTest (change: string, reason: string, lines: Fleet -> string list) =
     simulated $"an upload is refused after {change}" (fun fleet ->
         task {
             let! node = fleet.Leader()
@@ -138,7 +138,7 @@ let private overtaken (change: string, reason: string, lines: Fleet -> string li
         })
 
 let private changes =
-    [ "another replacement", "another request", (fun fleet -> [ replaceBy fleet 1 1 ])
+    [ "another replacement", "another request", (fun fleet -> [ replaceCommand fleet 1 1 ])
       "the table's deletion", "another request", (fun _ -> [ "table delete default --yes" ])
       "the table is staged", "staged releases", (fun fleet -> [ stage fleet ])
       "a lower quota", "quota", (fun _ -> [ "limit set table-size default 10" ])
@@ -149,19 +149,19 @@ let private promotion =
     simulated "an upload is refused after a promotion, and succeeds at the new leader site" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            do! home.Run(replaceBy fleet 20 1) |> succeeds
+            do! home.Run(replaceCommand fleet 20 1) |> succeeds
             let! standby = fleet.Follower home
             let! finish = beginReplace home (Metadata())
             do! standby.Run "site promote --yes" |> succeeds
             let! status = finish true (List.map key [ 1..20 ])
             Expect.stringContains status.Detail "not the leader site" "the refusal"
-            do! standby.Run(replaceBy fleet 20 2) |> succeeds
-            do! reach 20 2 [ standby; home ]
-            do! Trees.spreads standby [ home ]
+            do! standby.Run(replaceCommand fleet 20 2) |> succeeds
+            do! waitForVersion 20 2 [ standby; home ]
+            do! Trees.writeAndReplicate standby [ home ]
         })
 
 /// Reads at each node during `work`. No read may fail, or return an older version than the one before it.
-let private reading (count: int) (nodes: Node list) (work: unit -> Task<unit>) =
+let private readDuring (count: int) (nodes: Node list) (work: unit -> Task<unit>) =
     let running = work ()
 
     let read consistency node : Task =
@@ -186,57 +186,60 @@ let private readers =
         task {
             let home = fleet.LeaderSite(3, [])
             do! Fleet.Start home
-            do! home[0].Run(replaceBy fleet 10 1) |> succeeds
+            do! home[0].Run(replaceCommand fleet 10 1) |> succeeds
             let relay = fleet.FollowerSite(home, 3, named "relay")
             do! Fleet.Start relay
-            let! edge = Trees.below fleet "edge" relay []
+            let! edge = Trees.startFollowerOf fleet "edge" relay []
             let all = edge :: home @ relay
             all |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 20.)
 
             do!
-                reading 10 all (fun () ->
+                readDuring 10 all (fun () ->
                     task {
                         for version in 2..4 do
-                            do! home[version % 3].Run(replaceBy fleet 10 version) |> succeeds
-                            do! reach 10 version all
+                            do! home[version % 3].Run(replaceCommand fleet 10 version) |> succeeds
+                            do! waitForVersion 10 version all
                     })
         })
 
 let private slowLink =
-    drill "a relay of three nodes and its edge serve the old table while the new one cannot arrive, also after a restart" (fun fleet ->
-        task {
-            let! home = fleet.Leader()
-            do! home.Run(replaceBy fleet 2000 1) |> succeeds
-            let relay = fleet.FollowerSite([ home ], 3, named "relay")
-            do! Fleet.Start relay
-            let! edge = fleet.Follower(relay[0], named "edge")
-            let followers = edge :: relay
-            let bounded = $"kv get {key 1} --max-staleness 1h"
-            do! edge.Run bounded |> succeeds
-            home.Link.Relay.CutFramesAbove(Some 4000)
-            home.Link.Break()
-            do! runAll home.Run [ replaceBy fleet 2000 2; "table create later" ]
+    onRealNodes
+        "a relay of three nodes and its edge serve the old table while the new one cannot arrive, also after a restart"
+        (fun fleet ->
+            task {
+                let! home = fleet.Leader()
+                do! home.Run(replaceCommand fleet 2000 1) |> succeeds
+                let relay = fleet.FollowerSite([ home ], 3, named "relay")
+                do! Fleet.Start relay
+                let! edge = fleet.Follower(relay[0], named "edge")
+                let followers = edge :: relay
+                let bounded = $"kv get {key 1} --max-staleness 1h"
+                do! edge.Run bounded |> succeeds
+                home.Link.Relay.CutFramesAbove(Some 4000)
+                home.Link.ResetConnections()
+                do! runAll home.Run [ replaceCommand fleet 2000 2; "table create later" ]
 
-            let serveOld () =
-                task {
-                    for node in followers do
-                        do! Trees.says "later" node.Run "table list"
+                let serveOld () =
+                    task {
+                        for node in followers do
+                            do! Trees.waitForOutput "later" node.Run "table list"
 
-                        for consistency in [ V1.Consistency.Local; V1.Consistency.Site ] do
-                            let! version = versionAt 2000 consistency node
-                            Expect.equal version 1 $"a {consistency} read"
-                }
+                            for consistency in [ V1.Consistency.Local; V1.Consistency.Site ] do
+                                let! version = versionAt 2000 consistency node
+                                Expect.equal version 1 $"a {consistency} read"
+                    }
 
-            do! serveOld ()
-            do! edge.Run bounded |> succeeds
-            do! Task.WhenAll [| for node in followers -> node.Stop() :> Task |]
-            do! Fleet.Start followers
-            do! serveOld ()
-            home.Link.Relay.CutFramesAbove None
-            do! reach 2000 2 followers
-        })
+                do! serveOld ()
+                do! edge.Run bounded |> succeeds
+                do! Task.WhenAll [| for node in followers -> node.Stop() :> Task |]
+                do! Fleet.Start followers
+                do! serveOld ()
+                home.Link.Relay.CutFramesAbove None
+                do! waitForVersion 2000 2 followers
+            })
 
 let tests =
-    [ massDelete; refusals; historyBreak; writeRate; badStreams; promotion; readers; slowLink ] @ List.map overtaken changes
+    [ massDelete; refusals; historyBreak; writeRate; badStreams; promotion; readers; slowLink ]
+    @ List.map overtakenUploadTest changes
     |> List.map Tier.medium
     |> testList "import --replace"

@@ -13,11 +13,11 @@ let key (number: int) = "k" + number.ToString "D6"
 
 /// Each version lacks the first key of the version before it. The values do not compress.
 let private content (count: int) (version: int) =
-    let draw = Random version
-    [| for number in version .. version + count - 1 -> key number, draw.GetHexString 100 |]
+    let random = Random version
+    [| for number in version .. version + count - 1 -> key number, random.GetHexString 100 |]
 
 /// Writes a version to a file in descending order. Returns the command that imports it.
-let replaceBy (fleet: Fleet) (count: int) (version: int) =
+let replaceCommand (fleet: Fleet) (count: int) (version: int) =
     let file = fleet.Path $"{count}-{version}.jsonl"
     File.WriteAllLines(file, [ for key, value in Array.rev (content count version) -> $"""{{"key":"{key}","value":"{value}"}}""" ])
     $"import {file} --replace --yes"
@@ -28,15 +28,15 @@ let versionAt (count: int) (consistency: V1.Consistency) (node: Node) =
         let request =
             V1.RangeRequest(Table = bytes "default", Key = bytes "\000", RangeEnd = bytes "\000", Consistency = consistency)
 
-        let! reply = V1.KV.KVClient(node.V1).RangeAsync(request, patiently ())
-        let found = [| for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() |]
-        Expect.equal found.Length count "the number of keys"
-        let version = int ((fst found[0]).Substring 1)
-        Expect.isTrue (found = content count version) $"all records are of version {version}"
+        let! reply = V1.KV.KVClient(node.V1).RangeAsync(request, withTestTimeout ())
+        let actual = [| for pair in reply.Kvs -> pair.Key.ToStringUtf8(), pair.Value.ToStringUtf8() |]
+        Expect.equal actual.Length count "the number of keys"
+        let version = int ((fst actual[0]).Substring 1)
+        Expect.isTrue (actual = content count version) $"all records are of version {version}"
         return version
     }
 
-let reach (count: int) (version: int) (nodes: Node list) =
+let waitForVersion (count: int) (version: int) (nodes: Node list) =
     task {
         for node in nodes do
             do! eventually $"a node has version {version}" ((=) version) (fun () -> versionAt count V1.Consistency.Local node)
@@ -49,14 +49,14 @@ let private isStaging (node: Node) =
 let isBuilding (node: Node) = Directory.GetDirectories(Path.Combine(node.Data, "scratch"), "build*").Length > 0
 
 /// Waits until the node has only the files of the catalogue and one table.
-let isTidy (node: Node) =
+let waitForCleanup (node: Node) =
     until "the node has deleted its other files" (fun () ->
         Task.FromResult(not (isBuilding node || isStaging node) && Directory.GetDirectories(Path.Combine(node.Data, "tables")).Length = 2))
 
 /// Begins to replace the table `default`. The result sends the keys, and returns the call's status.
 let beginReplace (node: Node) (headers: Grpc.Core.Metadata) =
     task {
-        let call = V1Ext.Backup.BackupClient(node.V1).Replace(headers, deadlineIn patience)
+        let call = V1Ext.Backup.BackupClient(node.V1).Replace(headers, deadlineIn testTimeout)
         do! call.RequestStream.WriteAsync(V1Ext.ReplaceRequest(Table = V1Ext.ReplaceTable(Name = "default")))
         let! _ = call.ResponseStream.MoveNext CancellationToken.None
 

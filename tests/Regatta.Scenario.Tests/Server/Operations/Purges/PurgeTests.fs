@@ -14,55 +14,55 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private secret = Secrets.create "password"
-let private traces (node: Node) = Secrets.filesWith secret node.Data
-let private expectClean (nodes: Node list) = Expect.equal (List.collect traces nodes) [] "files with the secret"
-let private untilClean node = eventually "no file has the secret" List.isEmpty (fun () -> Task.FromResult(traces node))
+let private filesWithSecret (node: Node) = Secrets.filesWith secret node.Data
+let private expectClean (nodes: Node list) = Expect.equal (List.collect filesWithSecret nodes) [] "files with the secret"
+let private untilClean node = eventually "no file has the secret" List.isEmpty (fun () -> Task.FromResult(filesWithSecret node))
 let private purge (node: Node) (through: int64) = node.Run $"table purge default --through {through} --yes --wait-timeout 60s"
 
-let private expectLeft (places: string list) (running: Task<Outcome>) =
+let private expectRemnants (patterns: string list) (running: Task<Outcome>) =
     task {
         let! outcome = running
         Expect.equal outcome.Code 6 $"exit code, with {outcome}"
         let rows = outcome.Output.Trim().Split('\n')[1..]
-        Expect.hasLength rows places.Length outcome.Output
-        Seq.iter2 (fun row place -> Expect.isMatch row place "a remnant") rows places
+        Expect.hasLength rows patterns.Length outcome.Output
+        Seq.iter2 (fun row pattern -> Expect.isMatch row pattern "a remnant") rows patterns
     }
 
-let private leak (home: Node) (others: Node list) =
+let private leakSecret (home: Node) (others: Node list) =
     task {
         let! _ = home.Put("password", secret)
-        do! spreads home others
+        do! writeAndReplicate home others
     }
 
 let private everywhere =
-    drill "a purge removes a secret from all files of all nodes, also below a relay and at nodes that were offline" (fun fleet ->
+    onRealNodes "a purge removes a secret from all files of all nodes, also below a relay and at nodes that were offline" (fun fleet ->
         task {
             let site = fleet.LeaderSite(3, named "home")
             do! Fleet.Start site
             let home = site.Head
-            let! relay = below fleet "relay" [ home ] []
-            let! edge = below fleet "edge" [ relay ] []
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! edge = startFollowerOf fleet "edge" [ relay ] []
             let all = relay :: edge :: site
-            do! leak home all
+            do! leakSecret home all
 
             // An unfinished backup keeps a snapshot of the table's files.
-            use backup = V1Ext.Backup.BackupClient(site[1].V1).Copy(patiently ())
+            use backup = V1Ext.Backup.BackupClient(site[1].V1).Copy(withTestTimeout ())
             do! backup.RequestStream.WriteAsync(V1Ext.CopyRequest(Table = "default"))
             let! _ = backup.ResponseStream.MoveNext CancellationToken.None
-            Expect.exists (traces site[1]) _.StartsWith("scratch") "a snapshot has the secret"
-            Expect.all all (traces >> List.exists _.StartsWith("log")) "each Raft log has the secret"
+            Expect.exists (filesWithSecret site[1]) _.StartsWith("scratch") "a snapshot has the secret"
+            Expect.all all (filesWithSecret >> List.exists _.StartsWith("log")) "each Raft log has the secret"
             let fetched = Directory.CreateDirectory(Path.Combine(home.Data, "snapshots", "10001.staged", "parts"))
             File.WriteAllText(Path.Combine(fetched.FullName, "000009.sst"), secret)
 
-            do! says "edge" home.Run "site list"
+            do! waitForOutput "edge" home.Run "site list"
             let! _ = Task.WhenAll [| edge.Stop(); site[2].Stop() |]
             let! replaced = home.Put("password", "harmless")
-            do! home.Run $"table purge default --through {replaced} --yes --wait-timeout 1ms" |> refusedWith "not complete"
+            do! home.Run $"table purge default --through {replaced} --yes --wait-timeout 1ms" |> expectRefusedWith "not complete"
             do! untilClean relay
             let! _ = Task.WhenAll [| edge.Start(upstreams [ relay ]); site[2].Start() |]
             do! purge home replaced |> succeeds
             expectClean all
-            do! spreads home all
+            do! writeAndReplicate home all
             do! runAll edge.Run [ "kv get password"; "kv put after 1" ]
             do! home.Run "table hash default" |> succeeds
         })
@@ -73,7 +73,7 @@ let private killed =
             let site = fleet.LeaderSite(3, named "home")
             do! Fleet.Start site
             let home = site.Head
-            do! leak home site
+            do! leakSecret home site
             let! replaced = home.Put("password", "harmless")
             let purging, written = purge home replaced, ResizeArray()
 
@@ -92,30 +92,30 @@ let private killed =
             while not purging.IsCompleted do
                 do! write () :> Task
 
-            do! site[2].Ready()
+            do! site[2].WaitForReady()
             do! purge home replaced |> succeeds
             expectClean site
             do! runAll site[2].Run ("table hash default" :: List.ofSeq written)
         })
 
 let private takenAndDeleted =
-    drill "a table that is taken from a site, or deleted, leaves all files without a purge command" (fun fleet ->
+    onRealNodes "a table that is taken from a site, or deleted, leaves all files without a purge command" (fun fleet ->
         task {
             let! home = fleet.Leader(named "home")
             let! edge = fleet.Follower(home, named "edge")
-            do! leak home [ edge ]
-            Expect.isNonEmpty (traces edge) "files with the secret"
+            do! leakSecret home [ edge ]
+            Expect.isNonEmpty (filesWithSecret edge) "files with the secret"
             do! runAll home.Run [ "table create other"; "limit set site-tables edge other --yes" ]
             do! untilClean edge
             do! purge home 0L |> succeeds
-            Expect.isNonEmpty (traces home) "files with the secret"
+            Expect.isNonEmpty (filesWithSecret home) "files with the secret"
             do! home.Run "table delete default --yes" |> succeeds
             do! untilClean home
             do! home.Run "table purge default --yes --wait-timeout 60s" |> succeeds
         })
 
 let private stolenDisk =
-    drill "a disk has neither tokens nor tables of other sites, and the audit log has what an administrator did" (fun fleet ->
+    onRealNodes "a disk has neither tokens nor tables of other sites, and the audit log has what an administrator did" (fun fleet ->
         task {
             let audit = fleet.Path "audit"
             let! home = fleet.Leader(named "home" @ [ "--audit.file"; audit ])
@@ -123,7 +123,7 @@ let private stolenDisk =
             let! _ = home.Put("password", secret)
             do! runAll home.Run [ "table create other"; "limit set site-tables edge other --yes" ]
             let! edge = fleet.Follower(home, named "edge")
-            Expect.isNonEmpty (traces home) "files with the secret"
+            Expect.isNonEmpty (filesWithSecret home) "files with the secret"
             expectClean [ edge ]
 
             for node in [ home; edge ] do
@@ -133,7 +133,7 @@ let private stolenDisk =
         })
 
 let private staged =
-    drill "a purge refuses a staged table, and after release remove it clears the draft, the rings and old releases" (fun fleet ->
+    onRealNodes "a purge refuses a staged table, and after release remove it clears the draft, the rings and old releases" (fun fleet ->
         task {
             let! home = fleet.Leader(named "lab")
             let plan = fleet.Path "plan.yaml"
@@ -142,7 +142,7 @@ let private staged =
             do! runAll home.Run [ "release start default --yes"; "release abort default"; "kv del password -t default@draft" ]
 
             for table in [ "default"; "default@canary" ] do
-                do! home.Run $"table purge {table} --through 1 --yes" |> refusedWith "release remove default"
+                do! home.Run $"table purge {table} --through 1 --yes" |> expectRefusedWith "release remove default"
 
             do! home.Run "release remove default --yes" |> succeeds
             let! last = home.Put("any", "")
@@ -151,16 +151,16 @@ let private staged =
         })
 
 let private backups =
-    drill "a purge names the scheduled backups from before it and their files, but no later backup" (fun fleet ->
+    onRealNodes "a purge names the scheduled backups from before it and their files, but no later backup" (fun fleet ->
         task {
             let storage, audit = fleet.Path "backups", fleet.Path "audit"
             let! home = fleet.Leader [ "--backup.storage"; storage; "--audit.file"; audit ]
-            do! leak home []
+            do! leakSecret home []
             let! replaced = home.Put("password", "harmless")
             do! home.Run $"backup create {storage}" |> succeeds
-            do! purge home replaced |> expectLeft [ @"1 +backups \d" ]
+            do! purge home replaced |> expectRemnants [ @"1 +backups \d" ]
             Directory.Delete(Path.Combine(storage, "backups"), true)
-            do! purge home replaced |> expectLeft [ "pruned or unfinished backups: files/" ]
+            do! purge home replaced |> expectRemnants [ "pruned or unfinished backups: files/" ]
             Directory.Delete(Path.Combine(storage, "files"), true)
             do! home.Run $"backup create {storage}" |> succeeds
             do! purge home replaced |> succeeds
@@ -175,27 +175,30 @@ let private silence =
             let site = fleet.FollowerSite([ home ], 3, named "three")
             do! Fleet.Start site
             let! edge = fleet.Follower(home, named "edge")
-            do! leak home (edge :: site)
+            do! leakSecret home (edge :: site)
             do! purge home 1L |> succeeds
             let! _ = Task.WhenAll [| edge.Stop(); site[2].Stop() |]
-            do! purge home 2L |> expectLeft [ "edge .* not confirmed"; "three +3 .* not confirmed" ]
+            do! purge home 2L |> expectRemnants [ "edge .* not confirmed"; "three +3 .* not confirmed" ]
             do! site[2].Start()
             do! home.Run "site forget edge --yes" |> succeeds
-            do! purge home 2L |> expectLeft [ "edge .* forgotten" ]
+            do! purge home 2L |> expectRemnants [ "edge .* forgotten" ]
         })
 
 let private rebuilt =
     onlySimulated "a purge names the former disks of a rebuilt site, and the commands that clear them from the list" (fun fleet ->
         task {
             let! home = fleet.Leader(named "home")
-            let! former = fleet.Follower(home, named "edge")
-            do! leak home [ former ]
+            let! formerEdge = fleet.Follower(home, named "edge")
+            do! leakSecret home [ formerEdge ]
             do! purge home 1L |> succeeds
-            do! former.Stop()
+            do! formerEdge.Stop()
             let! _ = fleet.Follower(home, named "edge")
-            let! left = purge home 2L
-            let commands = [ for found in Regex.Matches(left.Output, "`regatta (.*?)`") -> $"{found.Groups[1]} --yes" ]
-            Expect.hasLength commands 2 left.Output
+            let! purgeOutcome = purge home 2L
+
+            let commands =
+                [ for regexMatch in Regex.Matches(purgeOutcome.Output, "`regatta (.*?)`") -> $"{regexMatch.Groups[1]} --yes" ]
+
+            Expect.hasLength commands 2 purgeOutcome.Output
             do! runAll home.Run commands
             do! purge home 2L |> succeeds
         })
@@ -205,18 +208,18 @@ let private surplus =
         task {
             let! home = fleet.Leader(named "home")
             let! standby = fleet.Follower(home, named "standby")
-            do! leak home [ standby ]
-            do! knows standby [ "home" ]
+            do! leakSecret home [ standby ]
+            do! waitForAddresses standby [ "home" ]
             home.Link.Close()
-            let! lost = home.Put("password", "given-up")
+            let! lostRevision = home.Put("password", "given-up")
             do! home.Stop()
             do! standby.Run "site promote --force --yes" |> succeeds
-            do! purge standby lost |> refusedWith "may be back"
+            do! purge standby lostRevision |> expectRefusedWith "may be back"
             let! replaced = standby.Put("password", "harmless")
-            do! standby.Run $"table purge default --through {replaced} --yes --wait-timeout 1ms" |> refusedWith "home"
+            do! standby.Run $"table purge default --through {replaced} --yes --wait-timeout 1ms" |> expectRefusedWith "home"
             do! home.Start()
-            do! purge standby replaced |> expectLeft [ "home +1 +surplus in quarantine/10001" ]
-            do! says "given-up" home.Run "site surplus"
+            do! purge standby replaced |> expectRemnants [ "home +1 +surplus in quarantine/10001" ]
+            do! waitForOutput "given-up" home.Run "site surplus"
         })
 
 let private readers =
@@ -224,28 +227,28 @@ let private readers =
         task {
             let! home = fleet.Leader()
             let! edge = fleet.Follower home
-            let! lease = Etcd.Lease.LeaseClient(home.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), patiently ())
+            let! lease = Etcd.Lease.LeaseClient(home.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), withTestTimeout ())
             let! written = home.Put("password", secret)
             let! replaced = home.Put("password", "harmless", lease.ID)
             do! runAll home.Run [ "kv put later first"; "kv put later second"; $"table purge default --through {replaced} --dry-run" ]
-            do! home.Run $"table purge default --through {replaced}" |> refusedWith "needs confirmation"
-            do! home.Run "table purge default --yes" |> refusedWith "name the last revision"
-            do! home.Run "table purge mistyped --yes" |> refusedWith "not found"
-            do! purge home 99L |> refusedWith "no revision 99 yet"
-            do! purge edge replaced |> refusedWith "leader site"
-            do! says secret[..15] home.Run "kv history password"
+            do! home.Run $"table purge default --through {replaced}" |> expectRefusedWith "needs confirmation"
+            do! home.Run "table purge default --yes" |> expectRefusedWith "name the last revision"
+            do! home.Run "table purge mistyped --yes" |> expectRefusedWith "not found"
+            do! purge home 99L |> expectRefusedWith "no revision 99 yet"
+            do! purge edge replaced |> expectRefusedWith "leader site"
+            do! waitForOutput secret[..15] home.Run "kv history password"
             do! purge home replaced |> succeeds
-            do! says $"through revision {replaced}, which was started" home.Run "table purge default --through 1 --yes"
+            do! waitForOutput $"through revision {replaced}, which was started" home.Run "table purge default --through 1 --yes"
 
             for node in [ home; edge ] do
                 let! history = node.Run "kv history password" |> output
                 Expect.isFalse (history.Contains secret[..15]) history
-                do! says "first" node.Run "kv history later"
+                do! waitForOutput "first" node.Run "kv history later"
                 let past = Etcd.KV.KVClient(node.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "password", Revision = written))
                 do! past.ResponseAsync |> expectStatus StatusCode.OutOfRange "a read at a purged revision"
-                do! node.Run $"kv watch password --from-revision {written}" |> refusedWith "compacted"
+                do! node.Run $"kv watch password --from-revision {written}" |> expectRefusedWith "compacted"
 
-            let! _ = Etcd.Lease.LeaseClient(home.Etcd).LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), patiently ())
+            let! _ = Etcd.Lease.LeaseClient(home.Etcd).LeaseRevokeAsync(Etcd.LeaseRevokeRequest(ID = lease.ID), withTestTimeout ())
             let! gone = home.Run "kv get password"
             Expect.equal gone.Code 3 "the key of a revoked lease is not found"
         })

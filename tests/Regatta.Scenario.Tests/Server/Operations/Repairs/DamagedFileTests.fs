@@ -18,7 +18,7 @@ let private filesOf (directory: string) =
               Path.GetRelativePath(directory, file).Replace('\\', '/'), File.ReadAllBytes file ]
 
 /// Returns a function that puts the directory's present files back. It leaves `place` alone, so that the node sees no copy.
-let private image (directory: string) =
+let private saveImage (directory: string) =
     let files = filesOf directory |> Map.remove "place"
 
     fun () ->
@@ -37,7 +37,7 @@ let private damages: (string * (byte array -> byte array option)) list =
       "missing", (fun _ -> None) ]
 
 /// The cases that need no repair, and why.
-let private harmless =
+let private harmlessCases =
     [ "^lock |/LOCK ", "only the lock on it matters"
       @"/(LOG|LOG\.old\.\d+|OPTIONS-\d+) ", "RocksDB writes it for people, and never reads it"
       "/IDENTITY ", "RocksDB takes the id from its MANIFEST"
@@ -47,7 +47,7 @@ let private harmless =
       "^place (empty|missing)|^log/OPENED |^log/SYNCED (empty|missing)", "it only checks other files, and each start writes it" ]
 
 /// The exit code for a key or table that does not exist.
-let private notFound = 3
+let private notFoundExitCode = 3
 
 let private stop (nodes: Node list) = Task.WhenAll [ for node in nodes -> node.Stop() :> Task ]
 
@@ -71,10 +71,10 @@ let private damageEach (selection: string) (fleet: Fleet) (run: Node -> string -
         for value in [ "old"; "new" ] do
             if value = "new" then do! Fleet.Start nodes
             do! runAll (run first) [ $"kv put {value} 1"; $"kv put key {value}" ]
-            do! prints value (fun () -> run victim "kv get key")
+            do! waitForOutput value (fun () -> run victim "kv get key")
             do! stop nodes
 
-        let images = [ for node in nodes -> image node.Data ]
+        let images = [ for node in nodes -> saveImage node.Data ]
 
         let cases =
             [ for KeyValue(name, content) in filesOf victim.Data do
@@ -85,7 +85,7 @@ let private damageEach (selection: string) (fleet: Fleet) (run: Node -> string -
         let hashes (node: Node) =
             task {
                 let! outcome = run node "table hash default"
-                return outcome.Code, set [ for found in Regex.Matches(outcome.Output, "[0-9a-f]{16,}") -> found.Value ]
+                return outcome.Code, set [ for regexMatch in Regex.Matches(outcome.Output, "[0-9a-f]{16,}") -> regexMatch.Value ]
             }
 
         let check (case: string, file: string, damage: byte array -> byte array option) =
@@ -103,27 +103,29 @@ let private damageEach (selection: string) (fleet: Fleet) (run: Node -> string -
                     if File.Exists(path victim "repairs") then Some "repaired"
                     elif case.EndsWith ".mirror missing" && File.Exists file then Some "written again"
                     elif fleet.Log.Substring(logged).Contains $"{victim.Data} is a copy" then Some "handled as a copied directory"
-                    else harmless |> List.tryFind (fun (pattern, _) -> Regex.IsMatch(case, pattern)) |> Option.map snd
+                    else harmlessCases |> List.tryFind (fun (pattern, _) -> Regex.IsMatch(case, pattern)) |> Option.map snd
 
                 let isHealthy () =
                     task {
                         let! ready = Task.WhenAll(List.map supervise nodes)
                         let! read = run victim "kv get key --timeout 1s"
                         if read.Code = 0 then Expect.equal (read.Output.Trim()) "new" $"{case}: the value"
-                        Expect.notEqual read.Code notFound $"{case}: the key is missing"
+                        Expect.notEqual read.Code notFoundExitCode $"{case}: the key is missing"
 
                         if Array.contains false ready || read.Code <> 0 then
                             return false
                         else
-                            let! ours = hashes victim
-                            let! theirs = hashes first
-                            return ours = theirs && fst ours = 0 && (snd ours).Count = 2 && (verdict ()).IsSome
+                            let! victimHashes = hashes victim
+                            let! healthyHashes = hashes first
+
+                            return
+                                victimHashes = healthyHashes && fst victimHashes = 0 && (snd victimHashes).Count = 2 && (verdict ()).IsSome
                     }
 
                 nodes |> List.iter _.Launch()
                 do! until $"{case}: the damage is noticed, and the hashes are equal" isHealthy
                 do! run first "kv put later 1" |> succeeds
-                do! prints "1" (fun () -> run victim "kv get later")
+                do! waitForOutput "1" (fun () -> run victim "kv get later")
                 do! eventually $"{case}: the site is healthy" (fun status -> status.Code = 0) (fun () -> run victim "status")
                 do! stop nodes
                 if Scale.current = Long then Console.Error.WriteLine $"{case}: {(verdict ()).Value}"
@@ -144,7 +146,7 @@ let private leaderSite (selection: string) (fleet: Fleet) =
 
 let private joinedSite (selection: string) (fleet: Fleet) =
     task {
-        let tls = Secured fleet
+        let tls = SecuredFleet fleet
         let! home = tls.Leader []
         let! edge = tls.Join(home, "edge")
         let run (node: Node) (line: string) = tls.Run(node, (if line = "status" then "status --sites edge" else line))
@@ -157,13 +159,13 @@ let private each =
 
     testList
         "each file"
-        [ drill "a leader site of three heals" (leaderSite (select @"^log/\d+\.log flipped"))
-          drill "a joined site of one node heals" (joinedSite (select "^log/CURRENT empty|node.key missing")) ]
+        [ onRealNodes "a leader site of three heals" (leaderSite (select @"^log/\d+\.log flipped"))
+          onRealNodes "a joined site of one node heals" (joinedSite (select "^log/CURRENT empty|node.key missing")) ]
 
 let private loseLog (node: Node) = File.WriteAllText(path node "log/CURRENT", "")
 
-let private says (text: string) (node: Node) =
-    eventually $"the node says: {text}" (fun (said: string) -> said.Contains text) (fun () ->
+let private waitForLog (text: string) (node: Node) =
+    eventually $"the node says: {text}" (fun (log: string) -> log.Contains text) (fun () ->
         task {
             try
                 use! reply = http.GetAsync $"{node.Rest}/readyz"
@@ -173,13 +175,13 @@ let private says (text: string) (node: Node) =
         })
 
 let private lostTail =
-    drill "a follower serves nothing until it has fetched what only its log had" (fun fleet ->
+    onRealNodes "a follower serves nothing until it has fetched what only its log had" (fun fleet ->
         task {
             let! home = fleet.Leader()
             do! home.Run "kv put key old" |> succeeds
             let! edge = fleet.Follower home
             do! edge.Stop()
-            let undoFlush = image (path edge "tables")
+            let undoFlush = saveImage (path edge "tables")
             do! edge.Start()
             do! edge.Run "kv put key new" |> succeeds
             do! edge.Stop()
@@ -187,26 +189,26 @@ let private lostTail =
             Directory.Delete(path edge "log", true)
             home.Link.Close()
             edge.Launch()
-            do! says "waiting for the leader site's catalogue" edge
+            do! waitForLog "waiting for the leader site's catalogue" edge
             let! read = edge.Run "kv get key --timeout 1s"
             Expect.equal read.Output "" "what is served meanwhile"
             home.Reconnect()
-            do! edge.Ready()
+            do! edge.WaitForReady()
             let! value = edge.Run "kv get key" |> output
             Expect.equal value "new" "the value"
         })
 
 let private fence =
-    drill "a fenced table stays fenced, and keeps its data" (fun fleet ->
+    onRealNodes "a fenced table stays fenced, and keeps its data" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! edge = fleet.Follower(home, named "edge")
-            do! prints "edge" (fun () -> home.Run "site list")
+            do! waitForOutput "edge" (fun () -> home.Run "site list")
             do! home.Stop()
-            let restore = image home.Data
+            let restore = saveImage home.Data
             do! home.Start()
             let! revision = home.Put("key", "kept")
-            do! edge.Reaches revision
+            do! edge.WaitForRevision revision
             do! stop [ home; edge ]
             restore ()
             do! home.Start()
@@ -214,18 +216,18 @@ let private fence =
             loseLog edge
             edge.Launch()
             do! untilPrints "fenced" (fun () -> edge.Run "table list")
-            do! prints "kept" (fun () -> edge.Run "kv get key")
+            do! waitForOutput "kept" (fun () -> edge.Run "kv get key")
         })
 
 let private onlyCopy =
-    drill "a leader site of one node discards nothing, also if only its log knew of its promotion" (fun fleet ->
+    onRealNodes "a leader site of one node discards nothing, also if only its log knew of its promotion" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! edge = fleet.Follower home
             do! stop [ home; edge ]
-            let undoFlush = image (path edge "tables")
+            let undoFlush = saveImage (path edge "tables")
             edge.Launch()
-            do! prints "default" (fun () -> edge.Run "table list")
+            do! waitForOutput "default" (fun () -> edge.Run "table list")
             do! edge.Run "site promote --force --yes" |> succeeds
             do! edge.Stop()
             undoFlush ()
@@ -235,12 +237,12 @@ let private onlyCopy =
                 let data () = filesOf (path node "log"), filesOf (path node "tables")
                 let before = data ()
                 node.Launch()
-                do! says "CURRENT' is missing. Nothing was changed" node
+                do! waitForLog "CURRENT' is missing. Nothing was changed" node
                 Expect.isTrue (data () = before) "the files are unchanged"
         })
 
 let private majority =
-    drill "two damaged nodes of three discard nothing" (fun fleet ->
+    onRealNodes "two damaged nodes of three discard nothing" (fun fleet ->
         task {
             let nodes = fleet.LeaderSite(3, [])
             do! Fleet.Start nodes
@@ -248,7 +250,7 @@ let private majority =
             nodes.Tail |> List.iter loseLog
             nodes[0].Launch()
             nodes[1].Launch()
-            do! says "confirm that they have all data (1 of 2 answer)" nodes[1]
+            do! waitForLog "confirm that they have all data (1 of 2 answer)" nodes[1]
             nodes[2].Launch()
             do! until "a node gives up" (fun () -> Task.FromResult(nodes |> List.exists _.Log.Contains("Nothing was changed")))
             do! stop nodes
@@ -256,7 +258,7 @@ let private majority =
         })
 
 let private dyingDisk =
-    drill "repeated repairs show in status and metrics, keep one log, and back off" (fun fleet ->
+    onRealNodes "repeated repairs show in status and metrics, keep one log, and back off" (fun fleet ->
         task {
             let! home = fleet.Leader()
             let! edge = fleet.Follower home
@@ -278,7 +280,7 @@ let private dyingDisk =
 
             loseLog edge
             edge.Launch()
-            do! says "After repeated repairs it waits" edge
+            do! waitForLog "After repeated repairs it waits" edge
         })
 
 let tests =

@@ -26,7 +26,7 @@ let private fill (node: Node) =
     }
 
 /// Flips one bit of a text in the files of the keys, whose column family is named "default".
-let private rotIn (group: string) (marker: string) (node: Node) =
+let private flipBitIn (group: string) (marker: string) (node: Node) =
     let flip (path: string) =
         let content = File.ReadAllBytes path
         let find (text: string) = content.AsSpan().IndexOf((bytes text).Span)
@@ -40,8 +40,8 @@ let private rotIn (group: string) (marker: string) (node: Node) =
 
     Expect.isNonEmpty (filesOf group node "*.sst" |> Array.filter flip) "files with the marker"
 
-let private rot = rotIn "10001" marker
-let private lose (pattern: string) (node: Node) = files node pattern |> Array.iter File.Delete
+let private corruptMarker = flipBitIn "10001" marker
+let private deleteFiles (pattern: string) (node: Node) = files node pattern |> Array.iter File.Delete
 let private scrubAt (position: string) (node: Node) = File.WriteAllText(Path.Combine(node.Data, "scrub.json"), position)
 let private scrubNow = scrubAt ""
 let private isQuarantined (node: Node) = Directory.Exists(Path.Combine(node.Data, "quarantine"))
@@ -53,13 +53,13 @@ let private restart (damages: (Node -> unit) list) (node: Node) =
         node.Launch()
     }
 
-let private serves (node: Node) = untilPrints marker (fun () -> node.Run "kv get key --consistency local")
-let private reports (text: string) (node: Node) = untilPrints text (fun () -> node.Run "status")
+let private waitForMarker (node: Node) = untilPrints marker (fun () -> node.Run "kv get key --consistency local")
+let private waitForStatus (text: string) (node: Node) = untilPrints text (fun () -> node.Run "status")
 
-let private follows (leader: Node) (node: Node) =
+let private expectReplication (leader: Node) (node: Node) =
     task {
         let! revision = leader.Put("later", "v")
-        do! node.Reaches revision
+        do! node.WaitForRevision revision
     }
 
 let private twoSites (fleet: Fleet) =
@@ -67,7 +67,7 @@ let private twoSites (fleet: Fleet) =
         let! leader = fleet.Leader()
         let! follower = fleet.Follower(leader, named "shop")
         let! revision = fill leader
-        do! follower.Reaches revision
+        do! follower.WaitForRevision revision
         return leader, follower
     }
 
@@ -78,76 +78,78 @@ let private threeNodes (fleet: Fleet) =
         let! revision = fill nodes.Head
 
         for node in nodes do
-            do! node.Reaches revision
+            do! node.WaitForRevision revision
 
         return nodes
     }
 
-let private fromUpstream (name: string) damages (isKept: bool) =
-    drill $"a follower site gets a good copy after {name}" (fun fleet ->
+let private repairFromUpstreamTest (name: string) damages (isKept: bool) =
+    onRealNodes $"a follower site gets a good copy after {name}" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
             do! restart damages follower
-            do! serves follower
-            do! follows leader follower
+            do! waitForMarker follower
+            do! expectReplication leader follower
             do! restart [] follower
-            do! serves follower
+            do! waitForMarker follower
             Expect.equal (isQuarantined follower) isKept "the old copy is kept only if its revision is unknown"
         })
 
-let private fromPeer (name: string) damages =
-    drill $"a node of three gets a good copy after {name}, while clients write" (fun fleet ->
+let private repairFromPeerTest (name: string) damages =
+    onRealNodes $"a node of three gets a good copy after {name}, while clients write" (fun fleet ->
         task {
             let! nodes = threeNodes fleet
             do! restart damages nodes[2]
-            let repaired = serves nodes[2]
+            let repaired = waitForMarker nodes[2]
 
             while not repaired.IsCompleted do
                 let! _ = statusOf (nodes.Head.Put("busy", "v"))
                 ()
 
             do! repaired
-            do! follows nodes.Head nodes[2]
+            do! expectReplication nodes.Head nodes[2]
             do! nodes.Head.Run "table hash default" |> succeeds
         })
 
-let private scrubbed (name: string) (position: string) =
-    drill $"a scrub finds damage that nobody reads {name}, and a restart does not hide it" (fun fleet ->
+let private scrubTest (name: string) (position: string) =
+    onRealNodes $"a scrub finds damage that nobody reads {name}, and a restart does not hide it" (fun fleet ->
         task {
             let! node = fleet.Leader()
             let! _ = fill node
-            do! restart [ rot; scrubAt position ] node
-            do! reports "table 'default' is damaged" node
+            do! restart [ corruptMarker; scrubAt position ] node
+            do! waitForStatus "table 'default' is damaged" node
             do! restart [ scrubAt $"{{\"finishedAt\":\"{now ():O}\"}}" ] node
-            do! reports "table 'default' is damaged" node
+            do! waitForStatus "table 'default' is damaged" node
             let! metrics = node.Metrics()
             Expect.isMatch metrics "regatta_tables_damaged.* 1" "the metric"
         })
 
 let private onlyCopy =
-    drill "a leader site without a good copy serves the rest, sends no damage, and names the best site" (fun fleet ->
+    onRealNodes "a leader site without a good copy serves the rest, sends no damage, and names the best site" (fun fleet ->
         task {
             let! leader, _ = twoSites fleet
-            do! restart [ rot ] leader
-            do! leader.Ready()
+            do! restart [ corruptMarker ] leader
+            do! leader.WaitForReady()
             let! backup = leader.Run $"""backup create {fleet.Path "backups"}"""
             Expect.isTrue (backup.Code <> 0 && backup.Errors.Contains "damaged") $"the backup is refused: {backup}"
-            do! reports "nothing was discarded, and site shop has revision 4" leader
+            do! waitForStatus "nothing was discarded, and site shop has revision 4" leader
             do! leader.Run "kv get a" |> succeeds
         })
 
 let private cutOff =
-    drill "a follower site that is cut off serves the rest, counts the table as missing for a promotion, and repairs it later" (fun fleet ->
-        task {
-            let! leader, follower = twoSites fleet
-            leader.Link.Close()
-            do! restart [ rot; scrubNow ] follower
-            do! reports "has not got a good copy yet" follower
-            do! follower.Run "kv get a --consistency local" |> succeeds
-            do! untilPrints "is damaged on this node" (fun () -> follower.Run "site promote --force --dry-run")
-            leader.Reconnect()
-            do! serves follower
-        })
+    onRealNodes
+        "a follower site that is cut off serves the rest, counts the table as missing for a promotion, and repairs it later"
+        (fun fleet ->
+            task {
+                let! leader, follower = twoSites fleet
+                leader.Link.Close()
+                do! restart [ corruptMarker; scrubNow ] follower
+                do! waitForStatus "has not got a good copy yet" follower
+                do! follower.Run "kv get a --consistency local" |> succeeds
+                do! untilPrints "is damaged on this node" (fun () -> follower.Run "site promote --force --dry-run")
+                leader.Reconnect()
+                do! waitForMarker follower
+            })
 
 /// Gives the leader site another history after revision 4. The follower stops at revision 5.
 let private diverge (leader: Node) (follower: Node) =
@@ -155,7 +157,7 @@ let private diverge (leader: Node) (follower: Node) =
         do! leader.Stop()
         let restore = leader.ImageDisk()
         do! leader.Start()
-        do! follows leader follower
+        do! expectReplication leader follower
         do! follower.Stop()
         do! leader.Stop()
         restore ()
@@ -163,8 +165,8 @@ let private diverge (leader: Node) (follower: Node) =
         do! runAll leader.Run [ "kv put other 1"; "kv put other 2" ]
     }
 
-let private fenced (name: string) damages =
-    drill $"a repair after {name} does not take another history" (fun fleet ->
+let private fencedRepairTest (name: string) damages =
+    onRealNodes $"a repair after {name} does not take another history" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
             do! diverge leader follower
@@ -181,7 +183,7 @@ let private afterCrash (name: string) (isRestored: bool) =
             let restore = leader.ImageDisk()
             do! leader.Start()
             do! runAll leader.Run [ "kv del a"; "kv del --prefix z --yes"; $"kv put key {marker}" ]
-            do! follows leader follower
+            do! expectReplication leader follower
             do! follower.Stop()
 
             if isRestored then
@@ -190,12 +192,12 @@ let private afterCrash (name: string) (isRestored: bool) =
                 do! leader.Start()
                 do! runAll leader.Run [ for value in 1..6 -> $"kv put other {value}" ]
 
-            do! restart [ lose "CURRENT" ] follower
-            do! if isRestored then reports "its history does not contain the last changes" follower else serves follower
+            do! restart [ deleteFiles "CURRENT" ] follower
+            do! if isRestored then waitForStatus "its history does not contain the last changes" follower else waitForMarker follower
         })
 
 let private laggingSource =
-    drill "a repair after damage at two nodes of three uses the third, although it lags" (fun fleet ->
+    onRealNodes "a repair after damage at two nodes of three uses the third, although it lags" (fun fleet ->
         task {
             let! nodes = threeNodes fleet
             do! nodes[2].Stop()
@@ -206,7 +208,7 @@ let private laggingSource =
 
             for node in nodes[..1] do
                 do! node.Stop()
-                lose "CURRENT" node
+                deleteFiles "CURRENT" node
 
             do! Fleet.Start nodes
 
@@ -220,25 +222,25 @@ let private failedWrite =
     onProcesses "damage that fails a write stops the node once, and the next start repairs the table" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
-            let! _ = follower.Process.Terminate patience
+            let! _ = follower.Process.Terminate testTimeout
             let! revision = leader.Put("key", marker)
-            do! restart [ rot ] follower
+            do! restart [ corruptMarker ] follower
             do! until "the node has stopped" (fun () -> Task.FromResult follower.Process.HasExited)
             do! follower.Start()
-            do! follower.Reaches revision
-            do! serves follower
+            do! follower.WaitForRevision revision
+            do! waitForMarker follower
         })
 
 let private loseCatalogue (node: Node) = filesOf "1" node "CURRENT" |> Array.exactlyOne |> File.Delete
 
 let private afterHandover =
-    drill "a repair after a handover fetches the catalogue from the new leader site" (fun fleet ->
+    onRealNodes "a repair after a handover fetches the catalogue from the new leader site" (fun fleet ->
         task {
-            let! former, successor = twoSites fleet
+            let! formerLeader, successor = twoSites fleet
             do! eventually "the site is promoted" (fun promotion -> promotion.Code = 0) (fun () -> successor.Run "site promote")
-            do! follows successor former
-            do! restart [ loseCatalogue ] former
-            do! serves former
+            do! expectReplication successor formerLeader
+            do! restart [ loseCatalogue ] formerLeader
+            do! waitForMarker formerLeader
         })
 
 let private recentFence =
@@ -254,23 +256,23 @@ let private recentFence =
             let! tables = follower.Run "table list"
             Expect.isMatch tables.Output @"fenced +5 " "the table keeps its revision"
             do! follower.Run "table adopt --yes default" |> succeeds
-            do! serves follower
+            do! waitForMarker follower
         })
 
 let private recentHandover (name: string) damage =
     onProcesses $"a repair after a handover and a crash replaces the former leader site's {name}" (fun fleet ->
         task {
-            let! former, successor = twoSites fleet
+            let! formerLeader, successor = twoSites fleet
             do! eventually "the site is promoted" (fun promotion -> promotion.Code = 0) (fun () -> successor.Run "site promote")
-            do! follows successor former
+            do! expectReplication successor formerLeader
 
             for group in [ "1"; "10001" ] do
-                let state = Directory.GetDirectories(Path.Combine(former.Data, "tables", group)) |> Array.exactlyOne
+                let state = Directory.GetDirectories(Path.Combine(formerLeader.Data, "tables", group)) |> Array.exactlyOne
                 do! until $"group {group} is flushed" (fun () -> Task.FromResult(TableStore.ReadFlushed(state).Epoch.Number > 0L))
 
-            do! restart [ damage ] former
-            do! serves former
-            do! follows successor former
+            do! restart [ damage ] formerLeader
+            do! waitForMarker formerLeader
+            do! expectReplication successor formerLeader
         })
 
 /// Damages the table on all nodes of a follower site, and leaves them stopped.
@@ -282,7 +284,7 @@ let private damagedSite (fleet: Fleet) (damage: Node -> unit) =
         let! revision = fill leader
 
         for node in nodes do
-            do! node.Reaches revision
+            do! node.WaitForRevision revision
 
         for node in nodes do
             do! node.Stop()
@@ -292,37 +294,37 @@ let private damagedSite (fleet: Fleet) (damage: Node -> unit) =
     }
 
 let private allNodes =
-    drill "a repair after a flipped bit on all nodes of a follower site uses the upstream" (fun fleet ->
+    onRealNodes "a repair after a flipped bit on all nodes of a follower site uses the upstream" (fun fleet ->
         task {
-            let! leader, nodes = damagedSite fleet rot
+            let! leader, nodes = damagedSite fleet corruptMarker
             let! _ = leader.Put("meanwhile", "v")
             nodes |> List.iter _.Launch()
 
             for node in nodes do
-                do! serves node
-                do! follows leader node
+                do! waitForMarker node
+                do! expectReplication leader node
 
             do! eventually "the hashes are equal" (fun hash -> hash.Code = 0) (fun () -> nodes.Head.Run "table hash default")
             Expect.isFalse (List.exists isQuarantined nodes) "something is in quarantine"
         })
 
 let private allNodesClosed =
-    drill "a repair after the loss of a file on all nodes of a follower site needs the operator, and status says how" (fun fleet ->
+    onRealNodes "a repair after the loss of a file on all nodes of a follower site needs the operator, and status says how" (fun fleet ->
         task {
-            let! _, nodes = damagedSite fleet (lose "CURRENT")
+            let! _, nodes = damagedSite fleet (deleteFiles "CURRENT")
             nodes |> List.iter _.Launch()
-            do! reports "start them with empty data directories" nodes.Head
+            do! waitForStatus "start them with empty data directories" nodes.Head
 
             for node in nodes do
                 do! node.Stop()
                 Directory.Delete(node.Data, true)
 
             do! Fleet.Start nodes
-            do! serves nodes.Head
+            do! waitForMarker nodes.Head
         })
 
 let private leftover =
-    drill "a repair's download is deleted once an ordinary snapshot has replaced the table" (fun fleet ->
+    onRealNodes "a repair's download is deleted once an ordinary snapshot has replaced the table" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
             let download = Path.Combine(follower.Data, "snapshots", "10001.repair")
@@ -333,34 +335,34 @@ let private leftover =
                 for _ in 1..9 do
                     directory.Repairs.Record("a table", now ()))
 
-            do! restart [ rot; scrubNow ] follower
-            do! reports "table 'default' is damaged" follower
+            do! restart [ corruptMarker; scrubNow ] follower
+            do! waitForStatus "table 'default' is damaged" follower
             do! restart [ fun _ -> Directory.CreateDirectory download |> ignore ] follower
             do! untilPrints "fenced" (fun () -> follower.Run "table list")
             Expect.isTrue (Directory.Exists download) "the download stays while the table is damaged"
             do! follower.Run "table adopt --yes default" |> succeeds
-            do! serves follower
+            do! waitForMarker follower
             do! until "the download is gone" (fun () -> Task.FromResult(not (Directory.Exists download)))
         })
 
 let private slower =
-    [ fromUpstream "the loss of its FLUSHED file" [ lose "FLUSHED" ] false
-      fromUpstream "the loss of all its files" [ lose "*" ] true
-      fromUpstream "the loss of a file of the catalogue" [ loseCatalogue ] false
-      fromUpstream "a flipped bit in the catalogue" [ rotIn "1" "format" ] false
-      fromPeer "a flipped bit in the catalogue" [ rotIn "1" "format" ]
-      fromPeer "a flipped bit" [ rot ]
-      fromPeer "the loss of its directory" [ loseDirectory "tables/10001" ]
-      fromUpstream "the loss of its directory" [ loseDirectory "tables/10001" ] false
-      fromPeer "the loss of its SST files" [ lose "*.sst" ]
-      fromPeer "the loss of a file of the catalogue" [ loseCatalogue ]
-      scrubbed "after a week" $"{{\"finishedAt\":\"{now().AddDays -7.1:O}\"}}"
-      scrubbed "after the clock was years ahead" $"{{\"finishedAt\":\"{now().AddYears 3:O}\"}}"
-      scrubbed "after an interruption" $"{{\"finishedAt\":\"{now ():O}\",\"group\":10001,\"file\":1}}"
+    [ repairFromUpstreamTest "the loss of its FLUSHED file" [ deleteFiles "FLUSHED" ] false
+      repairFromUpstreamTest "the loss of all its files" [ deleteFiles "*" ] true
+      repairFromUpstreamTest "the loss of a file of the catalogue" [ loseCatalogue ] false
+      repairFromUpstreamTest "a flipped bit in the catalogue" [ flipBitIn "1" "format" ] false
+      repairFromPeerTest "a flipped bit in the catalogue" [ flipBitIn "1" "format" ]
+      repairFromPeerTest "a flipped bit" [ corruptMarker ]
+      repairFromPeerTest "the loss of its directory" [ loseDirectory "tables/10001" ]
+      repairFromUpstreamTest "the loss of its directory" [ loseDirectory "tables/10001" ] false
+      repairFromPeerTest "the loss of its SST files" [ deleteFiles "*.sst" ]
+      repairFromPeerTest "the loss of a file of the catalogue" [ loseCatalogue ]
+      scrubTest "after a week" $"{{\"finishedAt\":\"{now().AddDays -7.1:O}\"}}"
+      scrubTest "after the clock was years ahead" $"{{\"finishedAt\":\"{now().AddYears 3:O}\"}}"
+      scrubTest "after an interruption" $"{{\"finishedAt\":\"{now ():O}\",\"group\":10001,\"file\":1}}"
       onlyCopy
       cutOff
-      fenced "a flipped bit" [ rot; scrubNow ]
-      fenced "the loss of a file" [ lose "CURRENT" ]
+      fencedRepairTest "a flipped bit" [ corruptMarker; scrubNow ]
+      fencedRepairTest "the loss of a file" [ deleteFiles "CURRENT" ]
       afterCrash "takes the same history" false
       afterCrash "does not take another history" true
       laggingSource
@@ -371,7 +373,8 @@ let private slower =
       allNodes
       allNodesClosed
       leftover
-      fromUpstream "the loss of its log and a table's file" [ loseDirectory "log"; lose "CURRENT" ] false
+      repairFromUpstreamTest "the loss of its log and a table's file" [ loseDirectory "log"; deleteFiles "CURRENT" ] false
       failedWrite ]
 
-let tests = testList "table repairs" (fromUpstream "a flipped bit" [ rot ] false :: List.map Tier.medium slower)
+let tests =
+    testList "table repairs" (repairFromUpstreamTest "a flipped bit" [ corruptMarker ] false :: List.map Tier.medium slower)

@@ -42,7 +42,7 @@ let private grown =
 let private sharedReads =
     onlySimulated "followers share a compressed read of one table, until it is displaced or the node is idle" (fun _ ->
         task {
-            use reads = new CompressedReads(120_000L, clock ())
+            use reads = new CompressedReadCache(120_000L, clock ())
             let read (table: string) size = reads.TryCompress(bytes table, (bytes (hex size)).Span)
             let isShared first table = obj.ReferenceEquals(first, read table 100_000)
             let first = read "a" 100_000
@@ -61,7 +61,7 @@ let private hostileFrames =
         let bomb = (compress (zeros 2_000_000)).ToByteArray()
         Expect.isTrue (decompress good 100_000u = bytes (hex 100_000)) "intact frames"
 
-        for what, frames, length in
+        for description, frames, length in
             [ "above the limit", bomb, 2_000_000u
               "longer than stated", bomb, 1000u
               "shorter than stated", good, 100_001u
@@ -70,7 +70,7 @@ let private hostileFrames =
               "truncated", good[.. good.Length - 2], 100_000u
               "empty", [||], 1u
               "a flipped bit", Array.updateAt 9000 (good[9000] ^^^ 1uy) good, 100_000u ] do
-            Expect.throwsT<InvalidDataException> (fun () -> decompress frames length |> ignore) what
+            Expect.throwsT<InvalidDataException> (fun () -> decompress frames length |> ignore) description
 
         let read = FilesResponse(Reply = compress (zeros 3_000_000), UncompressedBytes = 3_000_000u)
         Expect.throwsT<InvalidDataException> (fun () -> SnapshotCompression.Decode read |> ignore) "a read of a snapshot")
@@ -81,13 +81,13 @@ let private updateOf (size: int) =
 let private backlog =
     onlySimulated "a follower's backlog counts uncompressed bytes" (fun _ ->
         task {
-            let backlog = UpdateBacklog(10_000L, clock ())
-            use inbox = new UpdateBacklog.Inbox(backlog)
+            let backlog = UnappliedUpdateLimiter(10_000L, clock ())
+            use inbox = new UnappliedUpdateLimiter.SubscriptionInbox(backlog)
             inbox.Add(updateOf 30_000)
-            let! whileHeld = backlog.WaitForRoomAsync CancellationToken.None
+            let! whileHeld = backlog.WaitForCapacityAsync CancellationToken.None
             let! _ = inbox.TakeAsync CancellationToken.None
-            inbox.ReleaseTaken()
-            let! afterwards = backlog.WaitForRoomAsync CancellationToken.None
+            inbox.ReleaseDequeuedBytes()
+            let! afterwards = backlog.WaitForCapacityAsync CancellationToken.None
             Expect.equal (whileHeld, afterwards) (false, true) "whether there is room"
         })
 
@@ -116,15 +116,15 @@ let private hostileMessage =
 
             let settings =
                 ChannelSettings(
-                    ConnectTimeout = patience,
-                    PingDelay = patience,
-                    PingTimeout = patience,
+                    ConnectTimeout = testTimeout,
+                    PingDelay = testTimeout,
+                    PingTimeout = testTimeout,
                     MaxReceiveBytes = 1_000_000,
                     Clock = TimeProvider.System
                 )
 
             use port = new ChannelSet(ImmutableArray.Create<Uri>(Uri(Seq.head upstream.Urls)), settings)
-            use client = new FollowClient(port, TimeProvider.System)
+            use client = new ReplicationStreamClient(port, TimeProvider.System)
             let! pull = Task.WhenAny [ pullUpTo client "t" (FeedPosition(1L, Nullable(), Nullable())) 1L ]
             Expect.stringContains (string pull.Exception) "more than 1000000 bytes after decompression" "the failure"
         })
@@ -133,7 +133,7 @@ let private negotiation =
     onlySimulated "only followers that ask get compressed changes, and never those of the catalogue" (fun fleet ->
         task {
             let! leader = leaderWith 60 fleet
-            let! first = beginnings leader
+            let! first = initialPositions leader
             let! _ = leader.Put("a", hex 10_000)
             use older = new RawStream(leader)
             use newer = new RawStream(leader)
@@ -141,12 +141,12 @@ let private negotiation =
 
             for id, stream, expected in [ 1UL, older, false; 2UL, newer, true; 3UL, older, false; 4UL, newer, true ] do
                 do! stream.Subscribe(id, "default", first["default"], 1_000_000u)
-                let! update = stream.Update()
+                let! update = stream.NextUpdate()
                 Expect.equal (update.UncompressedBytes > 0u, update.Commands.Length < 6000) (expected, expected) $"subscription {id}"
 
             let catalogue = FeedPosition(1L, Regatta.Core.Incarnation(first["default"].Incarnation.Value.History, 0L), Nullable())
-            do! newer.Subscribe(5UL, Regatta.Replication.Pull.LeaderSiteTables.Catalogue, catalogue, 1_000_000u)
-            let! update = newer.Update()
+            do! newer.Subscribe(5UL, Regatta.Replication.Pull.LeaderSiteTables.CatalogueTableName, catalogue, 1_000_000u)
+            let! update = newer.NextUpdate()
             Expect.isNotNull (LinkCompression.TryCompress update.Commands.Span) $"the catalogue can still be compressed: {update.State}"
         })
 
@@ -154,37 +154,40 @@ let private limits =
     onlySimulated "an upstream counts uncompressed bytes for credit and the message limit" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            let! first = beginnings leader
+            let! first = initialPositions leader
             let from revision = FeedPosition(revision, first["default"].Incarnation, Nullable())
             let! aboveCredit = leader.Put("a", String('x', 50_000))
             let! aboveLimit = leader.Put("a", String('x', 300_000))
             use stream = new RawStream(leader)
             do! stream.Send(FollowRequest(AcceptsZstd = true, MaxMessageBytes = 200_000u))
             do! stream.Subscribe(1UL, "default", from aboveCredit, 40_000u)
-            do! stream.Update() :> Task
+            do! stream.NextUpdate() :> Task
             do! stream.Subscribe(2UL, "default", from aboveLimit, 40_000u)
-            let! next = stream.Update()
+            let! next = stream.NextUpdate()
             Expect.equal next.Id 2UL "the first subscription has no credit left"
             Expect.stringContains (string next) "max-recv-message-size-bytes" "a revision above the limit"
         })
 
 /// A follower site gets four values of 1 MB. Checks the link's bytes, as a share of the values' size.
-let private transfer name isSnapshot (minShare, maxShare) =
-    drill name (fun fleet ->
+let private transferTest name isSnapshot (minShare, maxShare) =
+    onRealNodes name (fun fleet ->
         task {
             let value = String('x', 1_000_000)
             let! leader = fleet.Leader(if isSnapshot then [ "--changelog.max-count"; "10" ] else [])
-            let! first = beginnings leader
+            let! first = initialPositions leader
 
             for number in 1..34 do
                 do! leader.Put($"k{number}", (if number <= 4 then value else "")) :> Task
 
             do! untilNeedsSnapshot isSnapshot leader first["default"]
             let! follower = fleet.Follower leader
-            do! follower.Reaches 34L
-            let share = float leader.Link.Relay.Carried / float (4 * value.Length)
+            do! follower.WaitForRevision 34L
+            let share = float leader.Link.Relay.DownstreamBytes / float (4 * value.Length)
             Expect.isTrue (minShare < share && share < maxShare) $"the link carried {share}"
-            let! read = V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "k4"), patiently ())
+
+            let! read =
+                V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "k4"), withTestTimeout ())
+
             Expect.isTrue (read.Kvs[0].Value = bytes value) "the value is intact"
         })
 
@@ -199,5 +202,5 @@ let tests =
           hostileMessage
           negotiation
           limits
-          Tier.medium (transfer "changes that exceed a follower's credit arrive compressed" false (0., 0.05))
-          Tier.medium (transfer "a snapshot arrives compressed, but padded to an eighth" true (0.12, 0.4)) ]
+          Tier.medium (transferTest "changes that exceed a follower's credit arrive compressed" false (0., 0.05))
+          Tier.medium (transferTest "a snapshot arrives compressed, but padded to an eighth" true (0.12, 0.4)) ]

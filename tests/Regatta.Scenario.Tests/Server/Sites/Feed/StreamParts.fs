@@ -27,16 +27,16 @@ let leaderWith (tables: int) (fleet: Fleet) =
 let putBytes (node: Node) (table: string) (size: int) : Task =
     let request = V1.PutRequest(Table = bytes table, Key = bytes "key", Value = ByteString.CopyFrom(Noise.bytes 1 size))
 
-    V1.KV.KVClient(node.V1).PutAsync(request, patiently ()).ResponseAsync
+    V1.KV.KVClient(node.V1).PutAsync(request, withTestTimeout ()).ResponseAsync
 
 /// The position before the first revision of each table.
-let beginnings (node: Node) : Task<Map<string, FeedPosition>> =
+let initialPositions (node: Node) : Task<Map<string, FeedPosition>> =
     task {
         use port = dial node.Ports.Replication None
         let client = Metadata.MetadataClient port.Current.Invoker
-        let! listed = client.GetAsync(MetadataRequest(), patiently ())
-        let! inventory = client.InventoryAsync(InventoryRequest(HistoryId = listed.HistoryId), patiently ())
-        let history: Guid = Regatta.Replication.CommandMessages.Id listed.HistoryId
+        let! metadata = client.GetAsync(MetadataRequest(), withTestTimeout ())
+        let! inventory = client.InventoryAsync(InventoryRequest(HistoryId = metadata.HistoryId), withTestTimeout ())
+        let history: Guid = Regatta.Replication.CommandMessages.Id metadata.HistoryId
 
         let first (table: InventoryTable) =
             FeedPosition(1L, Nullable(Regatta.Core.Incarnation(history, int64 table.Incarnation)), Nullable())
@@ -47,13 +47,13 @@ let beginnings (node: Node) : Task<Map<string, FeedPosition>> =
 /// A call of Log.Follow that sends only what the test says.
 type RawStream(node: Node) =
     let port = dial node.Ports.Replication None
-    let call = Log.LogClient(port.Current.Invoker).Follow(patiently ())
+    let call = Log.LogClient(port.Current.Invoker).Follow(withTestTimeout ())
 
     member _.Send(request: FollowRequest) : Task = call.RequestStream.WriteAsync request
 
     member stream.Subscribe(id: uint64, table: string, position: FeedPosition, credit: uint32) : Task =
         let request = FollowRequest()
-        request.Subscribe.Add(Subscribe(Id = id, From = PullMessages.Request(table, position), Credit = credit))
+        request.Subscribe.Add(Subscribe(Id = id, From = ReplicationMessageMapper.ToRequest(table, position), Credit = credit))
         stream.Send request
 
     member _.Next() : Task<FollowResponse> =
@@ -63,7 +63,7 @@ type RawStream(node: Node) =
             return call.ResponseStream.Current
         }
 
-    member stream.Update() : Task<TableUpdate> =
+    member stream.NextUpdate() : Task<TableUpdate> =
         task {
             let! message = stream.Next()
             return Seq.exactlyOne message.Updates
@@ -80,15 +80,15 @@ let untilNeedsSnapshot (isNeeded: bool) (node: Node) (position: FeedPosition) =
         task {
             use stream = new RawStream(node)
             do! stream.Subscribe(1UL, "default", position, 1u)
-            let! update = stream.Update()
+            let! update = stream.NextUpdate()
             return isNull update.Failure && update.Commands.IsEmpty = isNeeded
         })
 
 /// Reads a table up to a revision, and returns the revisions that came.
-let pullUpTo (client: FollowClient) (table: string) (position: FeedPosition) (last: int64) : Task<int64 list> =
+let pullUpTo (client: ReplicationStreamClient) (table: string) (position: FeedPosition) (last: int64) : Task<int64 list> =
     task {
-        use limit = new CancellationTokenSource(patience)
-        let items = client.PullAsync(table, position, limit.Token).GetAsyncEnumerator()
+        use limit = new CancellationTokenSource(testTimeout)
+        let items = client.PullTableChangesAsync(table, position, limit.Token).GetAsyncEnumerator()
         let revisions = ResizeArray<int64>()
 
         while not (revisions.Contains last) do
@@ -104,15 +104,15 @@ let pullUpTo (client: FollowClient) (table: string) (position: FeedPosition) (la
     }
 
 /// Carries one connection to the node, and its answers at 40 kB a second at most.
-let trickle (listener: Sockets.TcpListener) (node: Node) : Task =
+let proxySlowly (listener: Sockets.TcpListener) (node: Node) : Task =
     task {
         use! client = listener.AcceptTcpClientAsync()
-        use onwards = new Sockets.TcpClient("127.0.0.1", node.Ports.Replication)
-        let requests = client.GetStream().CopyToAsync(onwards.GetStream())
+        use upstream = new Sockets.TcpClient("127.0.0.1", node.Ports.Replication)
+        let requests = client.GetStream().CopyToAsync(upstream.GetStream())
         let buffer = Array.zeroCreate<byte> 4000
 
         while not requests.IsCompleted do
-            let! read = onwards.GetStream().ReadAsync(Memory buffer)
+            let! read = upstream.GetStream().ReadAsync(Memory buffer)
             do! client.GetStream().WriteAsync(ReadOnlyMemory(buffer, 0, read))
             do! sleep 100.
     }

@@ -16,28 +16,28 @@ let private tablesApart =
     simulated "a table without credit, with too large a revision, or that is deleted holds up no other" (fun fleet ->
         task {
             let! leader = leaderWith 4 fleet
-            let! first = beginnings leader
+            let! first = initialPositions leader
             use stream = new RawStream(leader)
             do! stream.Send(FollowRequest(MaxMessageBytes = 200_000u))
 
             for id, credit in [ 1UL, 1u; 2UL, 1000u; 3UL, 1000u ] do
                 do! stream.Subscribe(id, $"t{id}", first[$"t{id}"], credit)
-                do! stream.Update() :> Task
+                do! stream.NextUpdate() :> Task
 
             do! putBytes leader "t1" 10
             do! putBytes leader "t2" 300_000
-            let! large = stream.Update()
+            let! large = stream.NextUpdate()
             Expect.equal large.Id 2UL "the first table has no credit"
             Expect.stringContains large.Failure.Message "max-recv-message-size-bytes" "a revision above the limit"
 
             do! leader.Run "table delete t3 --yes" |> succeeds
-            let! deleted = stream.Update()
+            let! deleted = stream.NextUpdate()
             Expect.equal (deleted.Id, deleted.Failure.Code) (3UL, uint32 Grpc.Core.StatusCode.Unavailable) "a deleted table"
 
-            let more = FollowRequest()
-            more.Credits.Add(Credit(Id = 1UL, Bytes = 1000u))
-            do! stream.Send more
-            let! resumed = stream.Update()
+            let nextRequest = FollowRequest()
+            nextRequest.Credits.Add(Credit(Id = 1UL, Bytes = 1000u))
+            do! stream.Send nextRequest
+            let! resumed = stream.NextUpdate()
             Expect.equal (resumed.Id, resumed.State.LeaderIndex, resumed.Commands.IsEmpty) (1UL, 1UL, false) "with credit"
         })
 
@@ -45,21 +45,21 @@ let private smallBatches =
     simulated "a follower with little credit gets small batches, also after another one got a large batch" (fun fleet ->
         task {
             let! leader = leaderWith 2 fleet
-            let! first = beginnings leader
+            let! first = initialPositions leader
             do! Task.WhenAll [| for _ in 1..20 -> putBytes leader "t1" 10_000 |]
             use stream = new RawStream(leader)
 
             for id, credit, revisions in [ 1UL, 1_000_000u, 20; 2UL, 1_000_000u, 20; 3UL, 35_000u, 3 ] do
                 do! stream.Subscribe(id, "t1", first["t1"], credit)
-                let! update = stream.Update()
+                let! update = stream.NextUpdate()
                 Expect.equal (update.Id, update.Commands.Length / 10_000) (id, revisions) $"revisions for a credit of {credit}"
         })
 
 let private budget =
     testCase "tables that lag share the node's credit, and one alone gets all of it" (fun () ->
-        let budget = CreditBudget 1_000_000L
-        let tables = [ for _ in 1..10 -> budget.Open() ]
-        let useUp lags = List.map2 (fun (table: CreditBudget.Account) credit -> int (table.Refill(credit, lags))) tables
+        let budget = ReplicationFlowControl 1_000_000L
+        let tables = [ for _ in 1..10 -> budget.OpenTableCredit() ]
+        let useUp lags = List.map2 (fun (table: ReplicationFlowControl.TableFlowCredit) credit -> int (table.Refill(credit, lags))) tables
         let idle = useUp false (List.replicate 10 0)
         Expect.allEqual idle 100_000 "idle tables"
         Expect.allEqual (idle |> useUp true |> useUp true) 100_000 "lagging tables"
@@ -71,28 +71,28 @@ let private repeated =
     simulated "a stream cannot subscribe to one table a hundred times" (fun fleet ->
         task {
             let! leader = leaderWith 2 fleet
-            let! first = beginnings leader
+            let! first = initialPositions leader
             use stream = new RawStream(leader)
 
             for id in 1..100 do
                 do! stream.Subscribe(uint64 id, "t1", first["t1"], 1000u)
-                let! update = stream.Update()
+                let! update = stream.NextUpdate()
                 Expect.equal ((string update).Contains "has asked for many more") (id > first.Count + 64) $"number {id} is refused"
         })
 
 let private idle =
-    drill "50 idle tables cause one small message for each probe, and an idle site gets less than 1 kB a second" (fun fleet ->
+    onRealNodes "50 idle tables cause one small message for each probe, and an idle site gets less than 1 kB a second" (fun fleet ->
         task {
             let! leader = leaderWith 50 fleet
             let! _ = fleet.Follower leader
-            let! first = beginnings leader
+            let! first = initialPositions leader
             use stream = new RawStream(leader)
 
             for id in [ 1UL .. 49UL ] do
                 do! stream.Subscribe(id, $"t{id}", first[$"t{id}"], 1000u)
-                do! stream.Update() :> Task
+                do! stream.NextUpdate() :> Task
 
-            let sizes, before, since = ResizeArray<int>(), leader.Link.Relay.Carried, Stopwatch.StartNew()
+            let sizes, before, stopwatch = ResizeArray<int>(), leader.Link.Relay.DownstreamBytes, Stopwatch.StartNew()
 
             for probe in [ 1UL .. 20UL ] do
                 do! stream.Send(FollowRequest(Probe = probe))
@@ -103,7 +103,7 @@ let private idle =
 
             Expect.isGreaterThan sizes[0] 1000 "bytes of the first answer"
             Expect.isLessThan (Seq.sort sizes |> Seq.item 10) 20 "median bytes of an answer"
-            Expect.isLessThan (float (leader.Link.Relay.Carried - before) / since.Elapsed.TotalSeconds) 1000. "bytes a second"
+            Expect.isLessThan (float (leader.Link.Relay.DownstreamBytes - before) / stopwatch.Elapsed.TotalSeconds) 1000. "bytes a second"
         })
 
 let private compaction =
@@ -113,13 +113,13 @@ let private compaction =
             let! follower = fleet.Follower leader
 
             let compact (revision: int64) : Task =
-                Etcd.KV.KVClient(leader.Etcd).CompactAsync(Etcd.CompactionRequest(Revision = revision), patiently ()).ResponseAsync
+                Etcd.KV.KVClient(leader.Etcd).CompactAsync(Etcd.CompactionRequest(Revision = revision), withTestTimeout ()).ResponseAsync
 
             let isCompacted (revision: int64) () =
                 task {
                     try
                         let past = Etcd.RangeRequest(Key = bytes "a", Revision = revision - 1L, Serializable = true)
-                        let! _ = Etcd.KV.KVClient(follower.Etcd).RangeAsync(past, patiently ())
+                        let! _ = Etcd.KV.KVClient(follower.Etcd).RangeAsync(past, withTestTimeout ())
                         return false
                     with :? Grpc.Core.RpcException as e ->
                         return e.Status.Detail.Contains "compacted"
@@ -127,7 +127,7 @@ let private compaction =
 
             let! _ = leader.Put("a", "1")
             let! revision = leader.Put("a", "2")
-            do! follower.Reaches revision
+            do! follower.WaitForRevision revision
             do! compact revision
             do! until "the idle follower has compacted" (isCompacted revision)
 
@@ -142,17 +142,17 @@ let private compaction =
 let private crowd =
     let followers, tables = Scale.pick 30 300, Scale.pick 10 100
 
-    drill "followers that connect at once during writes get each revision of each table once" (fun fleet ->
+    onRealNodes "followers that connect at once during writes get each revision of each table once" (fun fleet ->
         task {
             let! leader = leaderWith (tables + 1) fleet
-            let! first = beginnings leader
+            let! first = initialPositions leader
             let names = [ for number in 1..tables -> $"t{number}" ]
             do! Task.WhenAll [| for name in names -> putBytes leader name 100 |]
 
             let follow () =
                 task {
                     use port = dial leader.Ports.Replication None
-                    use client = new FollowClient(port, TimeProvider.System)
+                    use client = new ReplicationStreamClient(port, TimeProvider.System)
                     return! Task.WhenAll [| for name in names -> pullUpTo client name first[name] 4L |]
                 }
 
@@ -160,9 +160,9 @@ let private crowd =
             let waits = ResizeArray<int64>()
 
             for name in names @ names @ names do
-                let since = Stopwatch.StartNew()
+                let stopwatch = Stopwatch.StartNew()
                 do! putBytes leader name 100
-                waits.Add since.ElapsedMilliseconds
+                waits.Add stopwatch.ElapsedMilliseconds
 
             let! pulled = following
             Expect.allEqual (Array.concat pulled) [ 1L .. 4L ] "revisions"
@@ -174,11 +174,11 @@ let private admission =
         task {
             let! leader = fleet.Leader()
             let elapsed = stopwatch ()
-            let clients = [ for _ in 1..600 -> new FollowClient(dial leader.Ports.Replication None, clock ()) ]
+            let clients = [ for _ in 1..600 -> new ReplicationStreamClient(dial leader.Ports.Replication None, clock ()) ]
 
-            let admitted (client: FollowClient) =
+            let admitted (client: ReplicationStreamClient) =
                 task {
-                    let! _ = client.ProbeAsync Threading.CancellationToken.None
+                    let! _ = client.ProbeWatermarksAsync Threading.CancellationToken.None
                     return int (elapsed().TotalSeconds)
                 }
 
@@ -190,14 +190,14 @@ let private admission =
 let private flood =
     onlySimulated "a site that opens a thousand streams does not delay the admission of another site" (fun _ ->
         task {
-            use ending = new Threading.CancellationTokenSource()
-            use admission = new Regatta.Server.Sites.Feed.StreamAdmission(clock ())
+            use cancellation = new Threading.CancellationTokenSource()
+            use admission = new Regatta.Server.Sites.Feed.StreamStartLimiter(clock ())
             let admitted = ResizeArray<string>()
-            let enter site = admission.RunAsync(site, (fun () -> admitted.Add site), (fun () -> true), ending.Token)
-            let places = List.map enter (List.replicate 1000 "stolen" @ [ "honest" ])
+            let enter site = admission.RunAsync(site, (fun () -> admitted.Add site), (fun () -> true), cancellation.Token)
+            let slots = List.map enter (List.replicate 1000 "stolen" @ [ "honest" ])
             Expect.contains admitted "honest" "the sites that are admitted at once"
-            do! ending.CancelAsync()
-            do! Task.WhenAny [ Task.WhenAll places ] :> Task
+            do! cancellation.CancelAsync()
+            do! Task.WhenAny [ Task.WhenAll slots ] :> Task
         })
 
 let private slowSnapshot =
@@ -205,14 +205,14 @@ let private slowSnapshot =
         task {
             let! leader = fleet.Leader [ "--changelog.max-count"; "12" ]
             leader.Link.Delay(TimeSpan.FromSeconds 1.)
-            let far = fleet.FollowerSite([ leader ], 1, []).Head
-            far.Launch()
+            let remoteSite = fleet.FollowerSite([ leader ], 1, []).Head
+            remoteSite.Launch()
 
             for _ in 1..800 do
                 do! putBytes leader "default" 1
                 do! sleep 50.
 
-            let snapshots = Text.RegularExpressions.Regex.Count(far.Log, "Table default .* was replaced by a snapshot")
+            let snapshots = Text.RegularExpressions.Regex.Count(remoteSite.Log, "Table default .* was replaced by a snapshot")
             Expect.equal snapshots 1 "snapshots in 40 seconds"
         })
 

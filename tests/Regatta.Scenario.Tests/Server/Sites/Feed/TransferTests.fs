@@ -18,7 +18,7 @@ let private noise (seed: int) (size: int) = ByteString.CopyFrom(Noise.bytes seed
 let private putNoise (node: Node) (size: int) : Task =
     V1.KV
         .KVClient(node.V1)
-        .PutAsync(V1.PutRequest(Table = bytes "default", Key = bytes "large", Value = noise 1 size), patiently ())
+        .PutAsync(V1.PutRequest(Table = bytes "default", Key = bytes "large", Value = noise 1 size), withTestTimeout ())
         .ResponseAsync
 
 /// Acknowledges and collects updates, up to the first one that meets the condition.
@@ -44,7 +44,7 @@ let private withBacklog name (body: RawStream -> Task<unit>) =
     onlySimulated name (fun fleet ->
         task {
             let! leader = leaderWith 4 fleet
-            let! first = beginnings leader
+            let! first = initialPositions leader
             use stream = new RawStream(leader)
             do! stream.Send(FollowRequest(Acknowledged = 0UL))
 
@@ -83,22 +83,26 @@ let private resumption =
     testCase "an interrupted batch resumes only if the next one begins with the same bytes" (fun () ->
         for next, offset in [ noise 1 1000, 400u; noise 1 2000, 400u; noise 1 300, 0u; noise 2 1000, 0u ] do
             let partial = PartialBatch()
-            Expect.isFalse (partial.Join(TableUpdate(Part = (split (noise 1 1000) null).NextPart 400), 2000)) "complete after a part"
-            let rest = TableUpdate(Part = (split next (partial.Prefix())).NextPart 2000)
+
+            Expect.isFalse
+                (partial.TryAssemble(TableUpdate(Part = (split (noise 1 1000) null).NextPart 400), 2000))
+                "complete after a part"
+
+            let rest = TableUpdate(Part = (split next (partial.DescribeReceivedPrefix())).NextPart 2000)
             Expect.equal rest.Part.Offset offset "where it resumes"
-            Expect.equal (partial.Join(rest, 2000), rest.Commands, partial.IsEmpty) (true, next, true) "the joined batch")
+            Expect.equal (partial.TryAssemble(rest, 2000), rest.Commands, partial.IsEmpty) (true, next, true) "the joined batch")
 
 let private invalidParts =
     testCase "a part with a gap, beyond its batch or above the size limit is refused" (fun () ->
         for offset, total in [ 5u, 100u; 0u, 5u; 0u, 101u ] do
             let update = TableUpdate(Part = BatchPart(Offset = offset, TotalBytes = total, Data = noise 1 10))
-            Expect.throwsT<IO.InvalidDataException> (fun () -> PartialBatch().Join(update, 100) |> ignore) $"{update}")
+            Expect.throwsT<IO.InvalidDataException> (fun () -> PartialBatch().TryAssemble(update, 100) |> ignore) $"{update}")
 
 let private cutOften (relay: Relay) = relay.CutAfter(Some(fun () -> 200_000))
 
 /// A new follower site gets a value that compresses to 1 MB, although each connection breaks after 200 kB, and the node changes.
 let private acrossResets name isSnapshot =
-    drill name (fun fleet ->
+    onRealNodes name (fun fleet ->
         task {
             let leaders = fleet.LeaderSite(3, (if isSnapshot then [ "--changelog.max-count"; "10" ] else []))
             do! Fleet.Start leaders
@@ -108,7 +112,7 @@ let private acrossResets name isSnapshot =
             for _ in 1..30 do
                 do! putBytes leaders.Head "default" 1
 
-            let! first = beginnings leaders.Head
+            let! first = initialPositions leaders.Head
 
             for leader in leaders do
                 cutOften leader.Link.Relay
@@ -116,24 +120,24 @@ let private acrossResets name isSnapshot =
 
             let follower = fleet.FollowerSite(leaders, 1, []).Head
             do! follower.Start()
-            do! follower.Reaches 31L
+            do! follower.WaitForRevision 31L
 
             let! read =
-                V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "large"), patiently ())
+                V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "large"), withTestTimeout ())
 
             Expect.isTrue (read.Kvs[0].Value = bytes value) "the value is intact"
         })
 
 let private backup =
-    drill "a backup finishes although no connection lasts for a whole file" (fun fleet ->
+    onRealNodes "a backup finishes although no connection lasts for a whole file" (fun fleet ->
         task {
             let! leader = leaderWith 1 fleet
             do! putNoise leader 1_000_000
-            let link, place = fleet.Link(), fleet.Path "backups"
-            link.LeadTo(Some leader.Ports.Clients)
+            let link, location = fleet.Link(), fleet.Path "backups"
+            link.ForwardTo(Some leader.Ports.Clients)
             cutOften link.Relay
-            do! regatta $"backup create {place} --endpoints {link.Address}" |> succeeds
-            do! regatta $"backup verify {place}" |> succeeds
+            do! regatta $"backup create {location} --endpoints {link.Address}" |> succeeds
+            do! regatta $"backup verify {location}" |> succeeds
         })
 
 let tests =

@@ -11,18 +11,18 @@ open Regatta.Testing
 /// A table's revision, and the time of its watermark.
 type private Tables = Map<int64, int64 * int64>
 
-let private after (round: WatermarkRound) (tables: Tables) =
-    let known = ResizeArray<KnownWatermark>()
+let private applyRound (round: WatermarkRound) (tables: Tables) =
+    let watermarks = ResizeArray<CollectedWatermark>()
 
     for table, (revision, time) in Map.toList tables do
-        known.Add(KnownWatermark(string table, table, revision, Unchecked.defaultof<Regatta.Core.ChainHash>, time))
+        watermarks.Add(CollectedWatermark(string table, table, revision, Unchecked.defaultof<Regatta.Core.ChainHash>, time))
 
-    round.Next(known, false)
+    round.Next(watermarks, false)
 
 let private neverTooFresh =
     testCase "deltas add up to the sender's watermarks, and never to fresher ones, when tables change, stall, come and go" (fun () ->
         let random = Random Seed.current
-        let sent, received = SentWatermarks(), ReceivedWatermarks()
+        let sent, received = WatermarkDeltaTracker(), FreshnessWatermarkTracker()
         let mutable round = WatermarkRound ByteString.Empty
         let mutable tables: Tables = Map.empty
         let mutable generation = -1L
@@ -37,38 +37,45 @@ let private neverTooFresh =
                 | chance, Some(revision, _) when chance < 60 -> tables <- tables.Add(table, (revision, now - random.NextInt64 100_000L))
                 | _ -> ()
 
-            round <- after round tables
+            round <- applyRound round tables
 
             // A stream skips rounds.
             if random.Next 3 = 0 then
-                let probe = ReceivedProbe(uint64 step, now, round)
-                received.Apply(if round.Generation = generation then sent.Changes probe else sent.Reselect(probe, fun name -> name <> "8"))
-                generation <- round.Generation
-                let rows = List.ofSeq (received.All().Tables)
-                let place = $"seed {Seed.current}, step {step}"
-                Expect.equal (set [ for row in rows -> int64 row.Incarnation ]) (set (tables.Remove 8L).Keys) place
+                let probe = ReceivedWatermarkProbe(uint64 step, now, round)
+
+                received.Apply(
+                    if round.TableSetGeneration = generation then
+                        sent.NextDelta probe
+                    else
+                        sent.ReselectTables(probe, fun name -> name <> "8")
+                )
+
+                generation <- round.TableSetGeneration
+                let rows = List.ofSeq (received.ToProbeResponse().Tables)
+                let context = $"seed {Seed.current}, step {step}"
+                Expect.equal (set [ for row in rows -> int64 row.Incarnation ]) (set (tables.Remove 8L).Keys) context
 
                 for row in rows do
                     let revision, time = tables[int64 row.Incarnation]
                     let excess = int64 row.AgeUs - (now - time)
-                    Expect.equal (int64 row.Revision) revision place
-                    Expect.isTrue (0L <= excess && excess <= 1_000_000L) $"{place}: the age is too high by {excess}")
+                    Expect.equal (int64 row.Revision) revision context
+                    Expect.isTrue (0L <= excess && excess <= 1_000_000L) $"{context}: the age is too high by {excess}")
 
 let private stuck =
     testCase "a table without a leader is named once, and does not age the other 199" (fun () ->
-        let sent = SentWatermarks()
+        let sent = WatermarkDeltaTracker()
         let at (now: int64) : Tables = Map [ for table in 1L .. 200L -> table, (1L, (if table = 7L then 0L else now)) ]
-        let first = after (WatermarkRound ByteString.Empty) (at 0L)
-        Expect.equal (sent.Reselect(ReceivedProbe(1UL, 0L, first), fun _ -> true).Changed.Count) 200 "at first"
-        let second = after first (at 1_000_000L)
-        let named = Seq.exactlyOne (sent.Changes(ReceivedProbe(2UL, 1_000_000L, second)).Changed)
+        let first = applyRound (WatermarkRound ByteString.Empty) (at 0L)
+        Expect.equal (sent.ReselectTables(ReceivedWatermarkProbe(1UL, 0L, first), fun _ -> true).Changed.Count) 200 "at first"
+        let second = applyRound first (at 1_000_000L)
+        let named = Seq.exactlyOne (sent.NextDelta(ReceivedWatermarkProbe(2UL, 1_000_000L, second)).Changed)
         Expect.equal (named.Incarnation, named.HasTimeUs) (7UL, true) "the table with a time of its own"
-        let third = sent.Changes(ReceivedProbe(3UL, 2_000_000L, after second (at 2_000_000L)))
+        let third = sent.NextDelta(ReceivedWatermarkProbe(3UL, 2_000_000L, applyRound second (at 2_000_000L)))
         Expect.equal (third.Changed.Count, third.TimeUs) (0, 2_000_000L) "later")
 
 let private pace =
     testCase "a node probes once a second after 30 idle seconds, and at once after a read or a change" (fun () ->
-        let pace = Regatta.Server.Sites.Staleness.ProbePace(TimeSpan.FromMilliseconds 200.)
+        let pace = Regatta.Server.Sites.Staleness.ProbePacer(TimeSpan.FromMilliseconds 200.)
         let probesIn seconds revisions = List.sum [ for _ in 1 .. seconds * 5 -> if pace.IsDue(false, revisions) then 1 else 0 ]
         Expect.equal (probesIn 30 0L, probesIn 10 0L) (150, 10) "while nothing happens"
         Expect.isTrue (pace.IsDue(true, 0L)) "after a read"

@@ -10,22 +10,22 @@ open Regatta.Protocol.V1Ext
 open Regatta.Replication.Pull
 open Regatta.Testing.Sites
 
-let private t = bytes "default"
+let private defaultTable = bytes "default"
 type private State = Following.Types.State
 
 let private put (node: Node) key value =
-    KV.KVClient(node.V1).PutAsync(PutRequest(Table = t, Key = bytes key, Value = bytes value)).ResponseAsync
+    KV.KVClient(node.V1).PutAsync(PutRequest(Table = defaultTable, Key = bytes key, Value = bytes value)).ResponseAsync
 
 /// The value of the key `k`, at this revision or later.
 let private read (node: Node) (revision: int64) =
     task {
-        do! node.Reaches revision
+        do! node.WaitForRevision revision
         return! node.Run "kv get k" |> output
     }
 
 let private hash (node: Node) =
     task {
-        let! reply = Site.SiteClient(node.V1).TableHashAsync(TableHashRequest(Table = t))
+        let! reply = Site.SiteClient(node.V1).TableHashAsync(TableHashRequest(Table = defaultTable))
         return [ for only in reply.Nodes -> only.Revision, only.Hash, only.ChainHash ]
     }
 
@@ -45,7 +45,7 @@ let private untilState (node: Node) (table: string) (state: State) =
     }
 
 /// The follower site has k=2, at revision 3. The leader site is stopped, and its disk is an image from before `meanwhile` and that write.
-let private afterwardsBut (meanwhile: string list) (name: string) (body: Fleet -> Node -> Node -> Task<unit>) =
+let private afterLeaderLossWith (meanwhile: string list) (name: string) (body: Fleet -> Node -> Node -> Task<unit>) =
     simulated name (fun fleet ->
         task {
             let! leader = fleet.Leader()
@@ -59,26 +59,26 @@ let private afterwardsBut (meanwhile: string list) (name: string) (body: Fleet -
             do! leader.Start()
             do! runAll leader.Run meanwhile
             let! revision = leader.Put("k", "2")
-            do! follower.Reaches revision
+            do! follower.WaitForRevision revision
             do! leader.Stop()
             restore ()
             do! body fleet leader follower
         })
 
-let private afterwards = afterwardsBut []
-let private recreated = afterwardsBut [ "table delete default --yes"; "table create default" ]
+let private afterLeaderLoss = afterLeaderLossWith []
+let private recreated = afterLeaderLossWith [ "table delete default --yes"; "table create default" ]
 
 let private watch (node: Node) (create: CreateWatch) =
     task {
-        let call = KV.KVClient(node.V1).Watch(patiently ())
-        do! call.RequestStream.WriteAsync(WatchRequest(Create = CreateWatch(create, WatchId = 1L, Table = t, Key = bytes "k")))
+        let call = KV.KVClient(node.V1).Watch(withTestTimeout ())
+        do! call.RequestStream.WriteAsync(WatchRequest(Create = CreateWatch(create, WatchId = 1L, Table = defaultTable, Key = bytes "k")))
         let! _ = call.ResponseStream.MoveNext()
         return call.ResponseStream
     }
 
-let private adopt (node: Node) = Site.SiteClient(node.V1).AdoptAsync(AdoptRequest(Table = t)).ResponseAsync
+let private adopt (node: Node) = Site.SiteClient(node.V1).AdoptAsync(AdoptRequest(Table = defaultTable)).ResponseAsync
 
-let private refusal (call: Task<AdoptResponse>) =
+let private catchRefusal (call: Task<AdoptResponse>) =
     task {
         try
             let! _ = call
@@ -87,27 +87,27 @@ let private refusal (call: Task<AdoptResponse>) =
             return e.StatusCode, e.Status.Detail
     }
 
-let private stillHere (follower: Node) =
+let private expectDataKept (follower: Node) =
     task {
         let! value = read follower 0L
         Expect.equal value "2" "what it had is there and is served"
     }
 
 /// The leader site was restored from an older backup, and then writes something else at the follower's last revision.
-let private fencedBy (back: Node) (follower: Node) =
+let private fencedBy (restoredLeader: Node) (follower: Node) =
     task {
         let! _ = untilState follower "default" State.LeaderBehind
-        let! _ = back.Put("k", "other")
+        let! _ = restoredLeader.Put("k", "other")
         let! _ = untilState follower "default" State.Fenced
         ()
     }
 
 /// The write fails at once without an effect, and with a reason.
-let private refusedBecause (why: string) (write: Task) =
+let private expectWriteRefused (reason: string) (write: Task) =
     task {
         let! status = fullStatusOf write
         Expect.equal status.StatusCode StatusCode.FailedPrecondition status.Detail
-        Expect.stringContains status.Detail why "why"
+        Expect.stringContains status.Detail reason "why"
         Expect.stringContains status.Detail "nothing was written" "what became of it"
     }
 
@@ -115,92 +115,94 @@ let private refusedBecause (why: string) (write: Task) =
 let private readAfterBreak (follower: Node) = read follower 1_000_000L
 
 let private fencing =
-    [ afterwards "does not follow another leader site without tables, and deletes nothing" (fun fleet back follower ->
+    [ afterLeaderLoss "does not follow another leader site without tables, and deletes nothing" (fun fleet restoredLeader follower ->
           task {
               let stranger = fleet.Site("leader", 1, [ "--etcd.listen"; "," ]).Head
               do! stranger.Start()
-              back.Link.LeadTo(Some stranger.Ports.Replication)
-              let! catalogue = untilState follower LeaderSiteTables.Catalogue State.Fenced
+              restoredLeader.Link.ForwardTo(Some stranger.Ports.Replication)
+              let! catalogue = untilState follower LeaderSiteTables.CatalogueTableName State.Fenced
               Expect.stringContains catalogue.Reason "it is another leader site, or was created again" "says so"
-              do! stillHere follower
+              do! expectDataKept follower
               // The table is unknown there: that is no reason to delete it.
               let! _ = untilState follower "default" State.Refused
               do! runAll stranger.Run [ "table create default"; "kv put k other" ]
               let! _ = untilState follower "default" State.Fenced
-              do! stillHere follower
-              let! listed = Tables.TablesClient(follower.V1).ListAsync(ListTablesRequest())
-              Expect.equal [ for table in listed.Tables -> table.Name ] [ "default" ] "its own tables"
+              do! expectDataKept follower
+              let! listing = Tables.TablesClient(follower.V1).ListAsync(ListTablesRequest())
+              Expect.equal [ for table in listing.Tables -> table.Name ] [ "default" ] "its own tables"
           })
 
-      afterwards
+      afterLeaderLoss
           "waits for a leader site that was restored from an older backup, and fences the table after a different write"
-          (fun _ back follower ->
+          (fun _ restoredLeader follower ->
               task {
-                  do! back.Start()
+                  do! restoredLeader.Start()
                   let! behind = untilState follower "default" State.LeaderBehind
                   Expect.stringContains behind.Reason "this site has revision 3, but the leader site only 2" "says where both stand"
-                  do! stillHere follower
-                  let! _ = back.Put("k", "other")
+                  do! expectDataKept follower
+                  let! _ = restoredLeader.Put("k", "other")
                   let! fenced = untilState follower "default" State.Fenced
                   Expect.stringContains fenced.Reason "restored from an older backup and has accepted writes since" "says why"
-                  let! _ = back.Put("k", "and on")
-                  do! stillHere follower
+                  let! _ = restoredLeader.Put("k", "and on")
+                  do! expectDataKept follower
               })
 
-      afterwards "a forwarded write to a leader site that was rolled back is refused, and nothing is written" (fun _ back follower ->
-          task {
-              do! back.Start()
-              let! _ = untilState follower "default" State.LeaderBehind
-
-              do!
-                  refusedBecause
-                      "this site has revision 3 of the table, but the leader site has only revision 2"
-                      (put follower "k" "not written")
-
-              let! there = read back 0L
-              Expect.equal there "1" "nothing was written"
-              do! stillHere follower
-          })
-
-      afterwards
-          "a forwarded write to a leader site with another history is refused at once, and nothing is written"
-          (fun _ back follower ->
+      afterLeaderLoss
+          "a forwarded write to a leader site that was rolled back is refused, and nothing is written"
+          (fun _ restoredLeader follower ->
               task {
-                  do! back.Start()
-                  do! fencedBy back follower
-                  // Further than the follower site: its revision says nothing then.
-                  let! revision = back.Put("k", "and on")
+                  do! restoredLeader.Start()
+                  let! _ = untilState follower "default" State.LeaderBehind
 
-                  let deletion = DeleteRangeRequest(Table = t, Key = bytes "k")
-                  let txn = TxnRequest(Table = t)
+                  do!
+                      expectWriteRefused
+                          "this site has revision 3 of the table, but the leader site has only revision 2"
+                          (put follower "k" "not written")
+
+                  let! leaderValue = read restoredLeader 0L
+                  Expect.equal leaderValue "1" "nothing was written"
+                  do! expectDataKept follower
+              })
+
+      afterLeaderLoss
+          "a forwarded write to a leader site with another history is refused at once, and nothing is written"
+          (fun _ restoredLeader follower ->
+              task {
+                  do! restoredLeader.Start()
+                  do! fencedBy restoredLeader follower
+                  // Further than the follower site: its revision says nothing then.
+                  let! revision = restoredLeader.Put("k", "and on")
+
+                  let deletion = DeleteRangeRequest(Table = defaultTable, Key = bytes "k")
+                  let txn = TxnRequest(Table = defaultTable)
                   txn.Success.Add(RequestOp(RequestPut = RequestOp.Types.Put(Key = bytes "k", Value = bytes "not written")))
 
                   for write in
                       [ fun () -> put follower "k" "not written" :> Task
                         fun () -> KV.KVClient(follower.V1).DeleteRangeAsync(deletion).ResponseAsync
                         fun () -> KV.KVClient(follower.V1).TxnAsync(txn).ResponseAsync ] do
-                      do! refusedBecause "the leader site's changes up to revision 3 differ from this site's" (write ())
+                      do! expectWriteRefused "the leader site's changes up to revision 3 differ from this site's" (write ())
 
-                  let! next = back.Put("l", "next")
+                  let! next = restoredLeader.Put("l", "next")
                   Expect.equal next (revision + 1L) "nothing was written"
-                  do! stillHere follower
+                  do! expectDataKept follower
               })
 
       recreated
           "a forwarded write that a rolled-back leader site would apply to an earlier table of that name is refused"
-          (fun _ back follower ->
+          (fun _ restoredLeader follower ->
               task {
-                  do! back.Start()
-                  let! _ = untilState follower LeaderSiteTables.Catalogue State.LeaderBehind
+                  do! restoredLeader.Start()
+                  let! _ = untilState follower LeaderSiteTables.CatalogueTableName State.LeaderBehind
                   // That table has come further than the new one here, which says nothing.
-                  let! revision = back.Put("k", "old")
+                  let! revision = restoredLeader.Put("k", "old")
 
                   do!
-                      refusedBecause
+                      expectWriteRefused
                           "the leader site has an older incarnation of the table than this site"
                           (put follower "k" "not written")
 
-                  let! next = back.Put("l", "next")
+                  let! next = restoredLeader.Put("l", "next")
                   Expect.equal next (revision + 1L) "nothing was written"
               })
 
@@ -214,50 +216,57 @@ let private fencing =
                   headers.Add("regatta-followed-state", state)
 
                   let! status =
-                      fullStatusOf (KV.KVClient(port.Current.Invoker).PutAsync(PutRequest(Table = t, Key = t), headers).ResponseAsync)
+                      fullStatusOf (
+                          KV
+                              .KVClient(port.Current.Invoker)
+                              .PutAsync(PutRequest(Table = defaultTable, Key = defaultTable), headers)
+                              .ResponseAsync
+                      )
 
                   Expect.equal status.StatusCode StatusCode.InvalidArgument $"'{state}': {status.Detail}"
           })
 
-      afterwards "forwarded writes and GLOBAL reads are refused by another leader site, and nothing is written" (fun fleet back follower ->
-          task {
-              let! stranger = fleet.Leader()
-              let! _ = stranger.Put("k", "theirs")
-              back.Link.LeadTo(Some stranger.Ports.Replication)
-
-              let refused what call =
-                  task {
-                      let! status = fullStatusOf call
-                      Expect.equal status.StatusCode StatusCode.FailedPrecondition what
-                      Expect.stringContains status.Detail "is wrong, or the leader site was recreated" $"{what}: why"
-                  }
-
-              // The first calls may find that the link to the old one is gone.
-              let! _ = untilState follower "default" State.Fenced
-              do! refused "a put" (put follower "k" "ours")
-              let deletion = DeleteRangeRequest(Table = t, Key = bytes "k")
-              do! refused "a deletion" (KV.KVClient(follower.V1).DeleteRangeAsync(deletion).ResponseAsync)
-              let range = RangeRequest(Table = t, Key = bytes "k", Consistency = Consistency.Global)
-              do! refused "a read" (KV.KVClient(follower.V1).RangeAsync(range).ResponseAsync)
-              use pages = KV.KVClient(follower.V1).IterateRange range
-              do! refused "a stream" (pages.ResponseStream.MoveNext())
-              let! there = read stranger 0L
-              Expect.equal there "theirs" "untouched"
-              do! stillHere follower
-          })
-
-      afterwards
-          "a fenced table adopts the leader site's state after regatta table adopt, once, and continues to follow"
-          (fun _ back follower ->
+      afterLeaderLoss
+          "forwarded writes and GLOBAL reads are refused by another leader site, and nothing is written"
+          (fun fleet restoredLeader follower ->
               task {
-                  let! early = refusal (adopt follower)
+                  let! stranger = fleet.Leader()
+                  let! _ = stranger.Put("k", "theirs")
+                  restoredLeader.Link.ForwardTo(Some stranger.Ports.Replication)
+
+                  let refused description call =
+                      task {
+                          let! status = fullStatusOf call
+                          Expect.equal status.StatusCode StatusCode.FailedPrecondition description
+                          Expect.stringContains status.Detail "is wrong, or the leader site was recreated" $"{description}: why"
+                      }
+
+                  // The first calls may find that the link to the old one is gone.
+                  let! _ = untilState follower "default" State.Fenced
+                  do! refused "a put" (put follower "k" "ours")
+                  let deletion = DeleteRangeRequest(Table = defaultTable, Key = bytes "k")
+                  do! refused "a deletion" (KV.KVClient(follower.V1).DeleteRangeAsync(deletion).ResponseAsync)
+                  let range = RangeRequest(Table = defaultTable, Key = bytes "k", Consistency = Consistency.Global)
+                  do! refused "a read" (KV.KVClient(follower.V1).RangeAsync(range).ResponseAsync)
+                  use pages = KV.KVClient(follower.V1).IterateRange range
+                  do! refused "a stream" (pages.ResponseStream.MoveNext())
+                  let! leaderValue = read stranger 0L
+                  Expect.equal leaderValue "theirs" "untouched"
+                  do! expectDataKept follower
+              })
+
+      afterLeaderLoss
+          "a fenced table adopts the leader site's state after regatta table adopt, once, and continues to follow"
+          (fun _ restoredLeader follower ->
+              task {
+                  let! early = catchRefusal (adopt follower)
 
                   let notFenced =
                       "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped its replication"
 
                   Expect.equal early (StatusCode.FailedPrecondition, notFenced) "no reason yet"
-                  do! back.Start()
-                  do! fencedBy back follower
+                  do! restoredLeader.Start()
+                  do! fencedBy restoredLeader follower
                   let! stream = watch follower (CreateWatch())
                   let watched = stream.Current
                   let! reply = adopt follower
@@ -265,103 +274,106 @@ let private fencing =
                   // Both are at revision 3. The leader site makes a history break above it.
                   let! value = readAfterBreak follower
                   Expect.equal value "other" "of the other history"
-                  let! here = hash follower
-                  let! there = hash back
-                  Expect.equal here there "the same"
-                  let! revision = back.Put("k", "and on")
+                  let! followerHash = hash follower
+                  let! leaderHash = hash restoredLeader
+                  Expect.equal followerHash leaderHash "the same"
+                  let! revision = restoredLeader.Put("k", "and on")
                   let! value = read follower revision
                   Expect.equal value "and on" "followed"
-                  let! elsewhere = watch back (CreateWatch(StartRevision = watched.Header.Revision + 1UL, ChainHash = watched.ChainHash))
+
+                  let! elsewhere =
+                      watch restoredLeader (CreateWatch(StartRevision = watched.Header.Revision + 1UL, ChainHash = watched.ChainHash))
+
                   Expect.isTrue elsewhere.Current.Created "it begins"
                   let! _ = elsewhere.MoveNext()
                   let ended = elsewhere.Current
                   Expect.isGreaterThan ended.End.OldestRevision 3UL "a watch ends as compacted, and does not go on in the other history"
-                  let! again = refusal (adopt follower)
+                  let! again = catchRefusal (adopt follower)
                   Expect.equal (fst again) StatusCode.FailedPrecondition "nothing is fenced"
               })
 
-      afterwards "a fenced table can be told to adopt while the leader site is down" (fun _ back follower ->
+      afterLeaderLoss "a fenced table can be told to adopt while the leader site is down" (fun _ restoredLeader follower ->
           task {
-              do! back.Start()
-              do! fencedBy back follower
-              let! _ = back.Put("l", "on")
-              back.Link.Close()
+              do! restoredLeader.Start()
+              do! fencedBy restoredLeader follower
+              let! _ = restoredLeader.Put("l", "on")
+              restoredLeader.Link.Close()
               let! _ = untilState follower "default" State.LeaderUnreachable
               let! _ = adopt follower
-              back.Reconnect()
+              restoredLeader.Reconnect()
               let! value = readAfterBreak follower
               Expect.equal value "other" "of the other history"
           })
 
-      afterwards
+      afterLeaderLoss
           "a fenced table adopts a snapshot, and reports it, if the changelog is too short to compare histories"
-          (fun fleet back follower ->
+          (fun fleet restoredLeader follower ->
               task {
-                  do! back.Start [ "--changelog.max-count"; "3" ]
-                  do! fencedBy back follower
-                  back.Link.Close()
+                  do! restoredLeader.Start [ "--changelog.max-count"; "3" ]
+                  do! fencedBy restoredLeader follower
+                  restoredLeader.Link.Close()
 
                   for number in 1..20 do
-                      let! _ = back.Put("l", string number)
+                      let! _ = restoredLeader.Put("l", string number)
                       ()
 
-                  let status () = Cluster.ClusterClient(back.V1).StatusAsync(StatusRequest()).ResponseAsync
+                  let status () = Cluster.ClusterClient(restoredLeader.V1).StatusAsync(StatusRequest()).ResponseAsync
                   do! eventually "it is compacted" (fun (now: StatusResponse) -> now.Tables["default"].OldestRevision > 10UL) status
-                  back.Reconnect()
+                  restoredLeader.Reconnect()
                   let! value = readAfterBreak follower
                   Expect.equal value "other" "of the other history"
-                  let! here = hash follower
-                  let! there = hash back
-                  Expect.equal here there "the same"
-                  do! fleet.Logs "a snapshot replaces this site's table"
+                  let! followerHash = hash follower
+                  let! leaderHash = hash restoredLeader
+                  Expect.equal followerHash leaderHash "the same"
+                  do! fleet.WaitForLog "a snapshot replaces this site's table"
               })
 
-      afterwards "a pending adopt is dropped when the original leader site is back" (fun _ back follower ->
+      afterLeaderLoss "a pending adopt is dropped when the original leader site is back" (fun _ restoredLeader follower ->
           task {
-              let restoreOwn = back.ImageDisk()
-              do! back.Start()
-              do! fencedBy back follower
+              let restoreOwn = restoredLeader.ImageDisk()
+              do! restoredLeader.Start()
+              do! fencedBy restoredLeader follower
               // First, or the leader site would make a history break, and the table would be adopted at once.
-              back.Link.Close()
+              restoredLeader.Link.Close()
               let! _ = untilState follower "default" State.LeaderUnreachable
               let! _ = adopt follower
-              do! back.Stop()
-              let restoreFork = back.ImageDisk()
+              do! restoredLeader.Stop()
+              let restoreFork = restoredLeader.ImageDisk()
               // It writes again what the follower has.
               restoreOwn ()
-              do! back.Start()
-              let! _ = back.Put("k", "2")
+              do! restoredLeader.Start()
+              let! _ = restoredLeader.Put("k", "2")
               let! _ = untilState follower "default" State.Following
-              do! back.Stop()
+              do! restoredLeader.Stop()
               restoreFork ()
-              do! back.Start()
-              let! _ = back.Put("k", "on")
+              do! restoredLeader.Start()
+              let! _ = restoredLeader.Put("k", "on")
               let! _ = untilState follower "default" State.Fenced
-              do! stillHere follower
+              do! expectDataKept follower
           })
 
-      afterwards "a table of another leader site is not adopted" (fun fleet back follower ->
+      afterLeaderLoss "a table of another leader site is not adopted" (fun fleet restoredLeader follower ->
           task {
               let! stranger = fleet.Leader()
-              back.Link.LeadTo(Some stranger.Ports.Replication)
+              restoredLeader.Link.ForwardTo(Some stranger.Ports.Replication)
               let! _ = untilState follower "default" State.Fenced
-              let! code, sentence = refusal (adopt follower)
+              let! code, message = catchRefusal (adopt follower)
               Expect.equal code StatusCode.FailedPrecondition "refused"
-              Expect.stringContains sentence "the table cannot be adopted" "says why"
-              do! stillHere follower
+              Expect.stringContains message "the table cannot be adopted" "says why"
+              do! expectDataKept follower
           })
 
-      afterwards "continues to follow a restored leader site that repeats exactly the same writes" (fun _ back follower ->
+      afterLeaderLoss "continues to follow a restored leader site that repeats exactly the same writes" (fun _ restoredLeader follower ->
           task {
-              do! back.Start()
+              do! restoredLeader.Start()
               let! _ = untilState follower "default" State.LeaderBehind
-              let! _ = back.Put("k", "2")
-              let! _ = back.Put("k", "3")
+              let! _ = restoredLeader.Put("k", "2")
+              let! _ = restoredLeader.Put("k", "3")
               let! value = read follower 4L
               Expect.equal value "3" "one history"
-              let! here = hash follower
-              let! there = hash back
-              Expect.equal here there "the same"
+              let! followerHash = hash follower
+              let! leaderHash = hash restoredLeader
+              Expect.equal followerHash leaderHash "the same"
           })
 
       simulated "follows its own leader site again after another one had its address" (fun fleet ->
@@ -371,11 +383,11 @@ let private fencing =
               let! revision = leader.Put("k", "1")
               let! _ = read follower revision
               let! stranger = fleet.Leader()
-              leader.Link.LeadTo(Some stranger.Ports.Replication)
-              leader.Link.Break()
+              leader.Link.ForwardTo(Some stranger.Ports.Replication)
+              leader.Link.ResetConnections()
               let! _ = untilState follower "default" State.Fenced
               leader.Reconnect()
-              leader.Link.Break()
+              leader.Link.ResetConnections()
               let! revision = leader.Put("k", "2")
               let! value = read follower revision
               Expect.equal value "2" "followed"
@@ -383,13 +395,13 @@ let private fencing =
               Expect.equal row.Reason "" "nothing is wrong any more"
           })
 
-      drill "a data directory of a leader site cannot be used by a follower site, and vice versa" (fun fleet ->
+      onRealNodes "a data directory of a leader site cannot be used by a follower site, and vice versa" (fun fleet ->
           task {
               let! leader = fleet.Leader()
               let! follower = fleet.Follower leader
               do! follower.Stop()
-              let! refusal = regatta $"leader --data-dir {follower.Data}"
-              Expect.stringContains refusal.Errors "belongs to a node of a follower site and cannot be started as leader" "says why"
+              let! catchRefusal = regatta $"leader --data-dir {follower.Data}"
+              Expect.stringContains catchRefusal.Errors "belongs to a node of a follower site and cannot be started as leader" "says why"
           }) ]
 
 let tests = testList "a follower site and other histories" fencing

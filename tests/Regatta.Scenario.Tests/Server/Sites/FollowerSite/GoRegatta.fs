@@ -13,22 +13,22 @@ open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
 [<Literal>]
-let private Variable = "REGATTA_TEST_GO_REGATTA"
+let private ProgramVariable = "REGATTA_TEST_GO_REGATTA"
 
-let private program () = nonNull (Environment.GetEnvironmentVariable Variable)
+let private program () = nonNull (Environment.GetEnvironmentVariable ProgramVariable)
 
 /// A test with nodes of its own, which is skipped without the program. A skip from within a task would count as a failure.
 let drill (name: string) (body: Fleet -> Task<unit>) =
-    match Environment.GetEnvironmentVariable Variable with
+    match Environment.GetEnvironmentVariable ProgramVariable with
     | null
-    | "" -> testCase name (fun () -> skiptest $"left out: {Variable} does not name the program of Go Regatta 0.5.2")
-    | _ -> drill name body
+    | "" -> testCase name (fun () -> skiptest $"left out: {ProgramVariable} does not name the program of Go Regatta 0.5.2")
+    | _ -> onRealNodes name body
 
 /// Runs its command backup or restore.
-let command (line: string) = Task.Run(fun () -> Machine.run patience (program ()) (line.Split ' '))
+let command (line: string) = Task.Run(fun () -> Machine.run testTimeout (program ()) (line.Split ' '))
 
 /// Whether a call ends without an error.
-let answers (call: unit -> Task) =
+let callSucceeds (call: unit -> Task) =
     task {
         try
             do! call ()
@@ -40,9 +40,9 @@ let answers (call: unit -> Task) =
 /// A cluster of one node, on loopback. `role` is leader or follower. With certificates all its connections have TLS.
 type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
     let path = program ()
-    let scratch = new Scratch()
+    let scratch = new TempDirectory()
     let ports = Ports.Take()
-    let log = new Printed()
+    let log = new OutputBuffer()
     let mutable running: Process option = None
     let mutable channels = None
 
@@ -55,8 +55,8 @@ type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
           $"--raft.address=127.0.0.1:{ports.Raft}"
           $"--raft.initial-members=1=127.0.0.1:{ports.Raft}"
           $"--memberlist.address=127.0.0.1:{ports.Etcd}"
-          $"""--raft.node-host-dir={scratch.Sub "raft"}"""
-          $"""--raft.state-machine-dir={scratch.Sub "state"}"""
+          $"""--raft.node-host-dir={scratch.PathOf "raft"}"""
+          $"""--raft.state-machine-dir={scratch.PathOf "state"}"""
           if role = "leader" then
               $"--replication.address={scheme}://127.0.0.1:{ports.Replication}"
           else
@@ -74,9 +74,9 @@ type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
     member _.Replication = (snd channels.Value: Regatta.Protocol.Channels.ChannelSet).Current.Invoker
 
     /// Completes when it answers.
-    member node.Start(more: string list) =
+    member node.Start(extraArgs: string list) =
         task {
-            let start = ProcessStartInfo(path, arguments @ more, RedirectStandardOutput = true, RedirectStandardError = true)
+            let start = ProcessStartInfo(path, arguments @ extraArgs, RedirectStandardOutput = true, RedirectStandardError = true)
             start.WorkingDirectory <- scratch.Path
             start.Environment["TMPDIR"] <- scratch.Path
             let started = nonNull (Process.Start start)
@@ -87,28 +87,30 @@ type GoNode(role: string, ?tls: CertificateFiles * CertificateStore) =
             started.BeginErrorReadLine()
 
             if channels.IsNone then
-                channels <- Some(Channels.to' ports.Clients (Option.map snd tls), Channels.to' ports.Replication None)
+                channels <- Some(Channels.create ports.Clients (Option.map snd tls), Channels.create ports.Replication None)
 
             do!
                 until "Go Regatta answers" (fun () ->
                     if started.HasExited then failtest $"Go Regatta has ended: {log}"
-                    answers (fun () -> V1.Tables.TablesClient(node.V1).ListAsync(V1.ListTablesRequest(), patiently ()).ResponseAsync))
+
+                    callSucceeds (fun () ->
+                        V1.Tables.TablesClient(node.V1).ListAsync(V1.ListTablesRequest(), withTestTimeout ()).ResponseAsync))
         }
 
     /// Completes when the table can be used.
     member node.Create(table: string) =
         task {
             let create () : Task =
-                V1.Tables.TablesClient(node.V1).CreateAsync(V1.CreateTableRequest(Name = table), patiently ()).ResponseAsync
+                V1.Tables.TablesClient(node.V1).CreateAsync(V1.CreateTableRequest(Name = table), withTestTimeout ()).ResponseAsync
 
             let read = V1.RangeRequest(Table = bytes table, Key = bytes "any", Linearizable = true)
             // It refuses calls while the Raft shard has no leader.
-            do! until $"Go Regatta creates {table}" (fun () -> answers create)
-            do! until $"{table} has a leader" (fun () -> answers (fun () -> V1.KV.KVClient(node.V1).RangeAsync(read).ResponseAsync))
+            do! until $"Go Regatta creates {table}" (fun () -> callSucceeds create)
+            do! until $"{table} has a leader" (fun () -> callSucceeds (fun () -> V1.KV.KVClient(node.V1).RangeAsync(read).ResponseAsync))
         }
 
     member node.Delete(table: string) : Task =
-        V1.Tables.TablesClient(node.V1).DeleteAsync(V1.DeleteTableRequest(Name = table), patiently ()).ResponseAsync
+        V1.Tables.TablesClient(node.V1).DeleteAsync(V1.DeleteTableRequest(Name = table), withTestTimeout ()).ResponseAsync
 
     member _.Kill() =
         for started in Option.toList running do

@@ -21,7 +21,7 @@ open Regatta.Testing.Sites
 
 let private shortLog = [ "--raft.snapshot-entries=200"; "--raft.compaction-overhead=100" ]
 
-let private following (leader: string) =
+let private followerOptions (leader: string) =
     [ "--replication.leader-address"
       leader
       "--replication.poll-interval"
@@ -30,24 +30,24 @@ let private following (leader: string) =
       "300ms" ]
 
 let private put (port: CallInvoker) (table: string) (key: string) (value: ByteString) : Task =
-    KV.KVClient(port).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = value), patiently ()).ResponseAsync
+    KV.KVClient(port).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = value), withTestTimeout ()).ResponseAsync
 
 /// All keys of a table, with the hashes of their values.
 let private content (port: CallInvoker) (table: string) =
     task {
         let all = RangeRequest(Table = bytes table, Key = bytes "\000", RangeEnd = bytes "\000", Linearizable = true)
-        let! pages = GoWire.readAll (KV.KVClient(port).IterateRange(all, patiently ()))
+        let! pages = GoWire.readAll (KV.KVClient(port).IterateRange(all, withTestTimeout ()))
         let pairs = pages |> Seq.collect _.Kvs
         return [ for pair in pairs -> pair.Key.ToStringUtf8(), Convert.ToHexString(SHA256.HashData pair.Value.Span) ]
     }
 
-let private untilEqual (why: string) (leader: CallInvoker) (follower: CallInvoker) (table: string) =
-    until $"{table} is equal {why} (seed {Seed.current})" (fun () ->
+let private untilEqual (reason: string) (leader: CallInvoker) (follower: CallInvoker) (table: string) =
+    until $"{table} is equal {reason} (seed {Seed.current})" (fun () ->
         task {
             try
                 let! expected = content leader table
-                let! found = content follower table
-                return found = expected
+                let! actual = content follower table
+                return actual = expected
             with :? RpcException ->
                 return false
         })
@@ -60,38 +60,38 @@ let private untilGone (follower: CallInvoker) (table: string) =
         })
 
 /// 10 MB: several of the batches in which Go Regatta loads a snapshot. One value is as large as it may be.
-let private load (draw: Random) (port: CallInvoker) (table: string) =
+let private load (random: Random) (port: CallInvoker) (table: string) =
     task {
         for number in 0..160 do
             let value = Array.zeroCreate<byte>(if number = 7 then 2 <<< 20 else 50_000)
-            draw.NextBytes value
+            random.NextBytes value
             do! put port table $"large/%03d{number}" (ByteString.CopyFrom value)
     }
 
 /// Puts, deletes and transactions on a few keys.
-let private scramble (draw: Random) (port: CallInvoker) (table: string) (count: int) =
-    let key () = bytes $"k%02d{draw.Next 40}"
-    let value () = bytes (string (draw.Next 5))
-    let rangeEnd () = if draw.Next 5 = 0 then key () else ByteString.Empty
+let private writeRandomly (random: Random) (port: CallInvoker) (table: string) (count: int) =
+    let key () = bytes $"k%02d{random.Next 40}"
+    let value () = bytes (string (random.Next 5))
+    let rangeEnd () = if random.Next 5 = 0 then key () else ByteString.Empty
 
     let operation () =
-        if draw.Next 4 = 0 then
+        if random.Next 4 = 0 then
             RequestOp(RequestDeleteRange = RequestOp.Types.DeleteRange(Key = key (), RangeEnd = rangeEnd ()))
         else
             RequestOp(RequestPut = RequestOp.Types.Put(Key = key (), Value = value ()))
 
     let write () : Task =
-        match draw.Next 5 with
+        match random.Next 5 with
         | 0 ->
             let delete = DeleteRangeRequest(Table = bytes table, Key = key (), RangeEnd = rangeEnd ())
-            KV.KVClient(port).DeleteRangeAsync(delete, patiently ()).ResponseAsync
+            KV.KVClient(port).DeleteRangeAsync(delete, withTestTimeout ()).ResponseAsync
         | 1
         | 2 ->
             let txn = TxnRequest(Table = bytes table)
-            txn.Compare.Add(Compare(Key = key (), RangeEnd = rangeEnd (), Result = enum (draw.Next 4), Value = value ()))
+            txn.Compare.Add(Compare(Key = key (), RangeEnd = rangeEnd (), Result = enum (random.Next 4), Value = value ()))
             txn.Success.AddRange [ operation (); operation () ]
             txn.Failure.Add(operation ())
-            KV.KVClient(port).TxnAsync(txn, patiently ()).ResponseAsync
+            KV.KVClient(port).TxnAsync(txn, withTestTimeout ()).ResponseAsync
         | _ -> put port table (key().ToStringUtf8()) (value ())
 
     task {
@@ -100,18 +100,18 @@ let private scramble (draw: Random) (port: CallInvoker) (table: string) (count: 
     }
 
 /// Writes until the log no longer has a revision.
-let private compact (draw: Random) (api: CallInvoker) (replication: CallInvoker) (table: string) (revision: uint64) =
+let private compact (random: Random) (api: CallInvoker) (replication: CallInvoker) (table: string) (revision: uint64) =
     until $"revision {revision} is compacted" (fun () ->
         task {
-            do! scramble draw api table 50
+            do! writeRandomly random api table 50
             // Do not set Follow: our node would keep the stream open if it has not compacted the revision yet.
             let request = ReplicateRequest(Table = bytes table, LeaderIndex = revision)
-            let! messages = GoWire.readAll (Log.LogClient(replication).Replicate(request, patiently ()))
+            let! messages = GoWire.readAll (Log.LogClient(replication).Replicate(request, withTestTimeout ()))
             return messages.Head.ResponseCase = ReplicateResponse.ResponseOneofCase.ErrorResponse
         })
 
 let private wire =
-    drill "the real leader behaves like our imitation of it" (fun _ ->
+    onRealNodes "the real leader behaves like our imitation of it" (fun _ ->
         task {
             use leader = new GoNode("leader")
             do! leader.Start shortLog
@@ -125,41 +125,41 @@ let private wire =
         })
 
 let private weFollow =
-    drill "a site of three follows it through snapshots, recreated and deleted tables" (fun fleet ->
+    onRealNodes "a site of three follows it through snapshots, recreated and deleted tables" (fun fleet ->
         task {
-            let draw = Random Seed.current
+            let random = Random Seed.current
             use leader = new GoNode("leader")
             do! leader.Start shortLog
 
             for table in [ "default"; "empty"; "other" ] do
                 do! leader.Create table
 
-            do! load draw leader.V1 "default"
-            do! compact draw leader.V1 leader.Replication "default" 1UL
+            do! load random leader.V1 "default"
+            do! compact random leader.V1 leader.Replication "default" 1UL
             use link = new Relay()
-            link.LeadTo(Some leader.Ports.Replication)
-            let site = fleet.Site("follower", 3, following link.Address)
+            link.ForwardTo(Some leader.Ports.Replication)
+            let site = fleet.Site("follower", 3, followerOptions link.Address)
             do! Task.WhenAll [| for node in site -> node.Start() :> Task |]
             let! loaded = content leader.V1 "default"
 
             for node in site do
-                let! found = content node.V1 "default"
-                Expect.equal found loaded "as soon as a node is ready"
+                let! actual = content node.V1 "default"
+                Expect.equal actual loaded "as soon as a node is ready"
 
-            let allEqual why table = Task.WhenAll [| for node in site -> untilEqual why leader.V1 node.V1 table :> Task |]
-            do! scramble draw leader.V1 "other" 80
-            do! scramble draw site[1].V1 "other" 30
+            let allEqual reason table = Task.WhenAll [| for node in site -> untilEqual reason leader.V1 node.V1 table :> Task |]
+            do! writeRandomly random leader.V1 "other" 80
+            do! writeRandomly random site[1].V1 "other" 30
             do! allEqual "after writes at both sites" "other"
             link.Close()
-            let! last = KV.KVClient(leader.V1).PutAsync(PutRequest(Table = bytes "default", Key = bytes "unseen"), patiently ())
-            do! compact draw leader.V1 leader.Replication "default" last.Header.Revision
+            let! last = KV.KVClient(leader.V1).PutAsync(PutRequest(Table = bytes "default", Key = bytes "unseen"), withTestTimeout ())
+            do! compact random leader.V1 leader.Replication "default" last.Header.Revision
             // One new table stays below the revision of the old one, and one passes it.
             for table, count in [ "other", 20; "empty", 40 ] do
                 do! leader.Delete table
                 do! leader.Create table
-                do! scramble draw leader.V1 table count
+                do! writeRandomly random leader.V1 table count
 
-            link.LeadTo(Some leader.Ports.Replication)
+            link.ForwardTo(Some leader.Ports.Replication)
 
             for table in [ "default"; "empty"; "other" ] do
                 do! allEqual "after the link was down" table
@@ -170,20 +170,20 @@ let private weFollow =
         })
 
 let private itFollows =
-    drill "it follows us through snapshots, recreated and deleted tables" (fun fleet ->
+    onRealNodes "it follows us through snapshots, recreated and deleted tables" (fun fleet ->
         task {
-            let draw = Random Seed.current
+            let random = Random Seed.current
             use follower = new GoNode("follower")
             let! leader = fleet.Leader [ "--changelog.max-count"; "100" ]
-            use replication = Channels.to' leader.Ports.Replication None
+            use replication = Channels.create leader.Ports.Replication None
             do! leader.Run "table create other" |> succeeds
-            do! load draw leader.V1 "default"
-            do! compact draw leader.V1 replication.Current.Invoker "default" 1UL
-            do! follower.Start [ $"--replication.leader-address={leader.AddressForSites}" ]
+            do! load random leader.V1 "default"
+            do! compact random leader.V1 replication.Current.Invoker "default" 1UL
+            do! follower.Start [ $"--replication.leader-address={leader.ReplicationAddress}" ]
             do! untilEqual "after the first snapshot" leader.V1 follower.V1 "default"
-            do! scramble draw leader.V1 "other" 50
+            do! writeRandomly random leader.V1 "other" 50
             do! untilEqual "after writes" leader.V1 follower.V1 "other"
-            let forwarded = scramble draw follower.V1 "other" 20
+            let forwarded = writeRandomly random follower.V1 "other" 20
 
             // If a write arrives there before its reply, Go Regatta answers the client only at the table's next change.
             while not forwarded.IsCompleted do
@@ -229,13 +229,13 @@ type private Writers() =
                 let txn = TxnRequest(Table = bytes "default")
                 if isKnown then txn.Compare.Add(Compare(Key = bytes $"count/{name}", Value = bytes (string (number - 1))))
                 txn.Success.AddRange [ putOf $"count/{name}" number; putOf $"{name}/{number}" number ]
-                let since = Stopwatch.StartNew()
+                let stopwatch = Stopwatch.StartNew()
 
                 try
-                    let! reply = KV.KVClient(port ()).TxnAsync(txn, patiently ())
+                    let! reply = KV.KVClient(port ()).TxnAsync(txn, withTestTimeout ())
                     if not reply.Succeeded then failtest $"write {number - 1} of {name} was lost, or write {number} was applied twice"
                     acknowledged.Enqueue $"{name}/{number}"
-                    waits.Enqueue(name, since.Elapsed)
+                    waits.Enqueue(name, stopwatch.Elapsed)
                     isKnown <- true
                 with :? RpcException as error ->
                     errors.Enqueue $"{name}: {error.StatusCode}"
@@ -244,7 +244,7 @@ type private Writers() =
         }
 
     /// Completes when each of these clients has written again.
-    member _.GoOn(names: string list) =
+    member _.WaitForWrites(names: string list) =
         let before = acknowledged.Count
 
         until $"%A{names} write" (fun () ->
@@ -252,7 +252,7 @@ type private Writers() =
             Task.FromResult(names |> List.forall (fun name -> recent.TryFind name >= Some 20)))
 
 let private move =
-    drill "the move under load loses no acknowledged write" (fun fleet ->
+    onRealNodes "the move under load loses no acknowledged write" (fun fleet ->
         task {
             let page = File.ReadAllText(Path.Combine(Build.repository, "docs/how-to/go-regatta.md"))
 
@@ -268,7 +268,7 @@ let private move =
             do! load (Random Seed.current) leader.V1 "default"
             do! edge.Start [ $"--replication.leader-address={leader.AddressForSites}" ]
             do! untilEqual "before the move" leader.V1 edge.V1 "default"
-            let site = fleet.Site("follower", 3, following leader.AddressForSites)
+            let site = fleet.Site("follower", 3, followerOptions leader.AddressForSites)
             let writers = Writers()
             use stop = new CancellationTokenSource()
             use stopEdge = new CancellationTokenSource()
@@ -283,7 +283,7 @@ let private move =
 
             try
                 // Follow, and compare.
-                do! writers.GoOn("edge" :: clients)
+                do! writers.WaitForWrites("edge" :: clients)
                 do! Task.WhenAll [| for node in site -> node.Start() :> Task |]
                 let! _ = documented site.Head "table list"
                 let! compared = documented site.Head "site promote --from-go-regatta --dry-run"
@@ -292,12 +292,12 @@ let private move =
                 // Move the clients and the other follower, and promote.
                 isMoved.Value <- true
                 edge.Kill()
-                do! edge.Start [ $"--replication.leader-address={site.Head.AddressForSites}" ]
-                do! writers.GoOn clients
+                do! edge.Start [ $"--replication.leader-address={site.Head.ReplicationAddress}" ]
+                do! writers.WaitForWrites clients
                 let! _ = documented site[1] "site promote --from-go-regatta --yes"
-                do! writers.GoOn clients
+                do! writers.WaitForWrites clients
                 leader.Kill()
-                do! writers.GoOn("edge" :: clients)
+                do! writers.WaitForWrites("edge" :: clients)
                 // First, because Go Regatta may answer its last write only at the table's next change.
                 do! stopEdge.CancelAsync()
                 do! atEdge
@@ -308,8 +308,8 @@ let private move =
             let! _ = Task.WhenAll running
 
             for node in site do
-                let! found = content node.V1 "default"
-                Expect.isEmpty (writers.Acknowledged |> Seq.except (List.map fst found)) "acknowledged writes that are lost"
+                let! actual = content node.V1 "default"
+                Expect.isEmpty (writers.Acknowledged |> Seq.except (List.map fst actual)) "acknowledged writes that are lost"
 
             do! untilEqual "at the follower that runs Go Regatta" site.Head.V1 edge.V1 "default"
             do! site.Head.Run "table hash default" |> succeeds
@@ -322,7 +322,7 @@ let private move =
 /// The certificates of a node and of the client `root`.
 let private issue (fleet: Fleet) =
     let issued = IssuedCertificates(fleet.Path "certificates")
-    issued.Found "ca"
+    issued.CreateAuthority "ca"
     issued.Issue("ca", "node", [ "127.0.0.1" ])
     issued.Issue("ca", "root", [])
     issued, issued.Files(Some "node", "ca"), issued.Files(Some "root", "ca")
@@ -331,7 +331,7 @@ let private tls (files: Regatta.Security.CertificateFiles) =
     [ "--tls.cert"; files.Certificate; "--tls.key"; files.Key; "--tls.ca"; files.Authorities ]
 
 let private withTls =
-    drill "the move works with mutual TLS between the sites" (fun fleet ->
+    onRealNodes "the move works with mutual TLS between the sites" (fun fleet ->
         task {
             let issued, files, root = issue fleet
             let store = issued.Store(Some "root", "ca")
@@ -340,23 +340,23 @@ let private withTls =
             do! leader.Start []
             do! leader.Create "default"
             do! put leader.V1 "default" "before" (bytes "v")
-            let node = fleet.Site("follower", 1, following leader.AddressForSites @ tls files).Head
+            let node = fleet.Site("follower", 1, followerOptions leader.AddressForSites @ tls files).Head
             do! node.Start()
 
             do!
                 node.Run $"site promote --from-go-regatta --yes --cacert {root.Authorities} --cert {root.Certificate} --key {root.Key}"
                 |> succeeds
 
-            use ours = Channels.to' node.Ports.Clients (Some store)
-            do! put ours.Current.Invoker "default" "after" (bytes "v")
-            do! edge.Start [ $"--replication.leader-address={node.AddressForSites}" ]
-            do! untilEqual "at the follower that runs Go Regatta" ours.Current.Invoker edge.V1 "default"
-            let! found = content edge.V1 "default"
-            Expect.equal (List.map fst found) [ "after"; "before" ] "the keys"
+            use channels = Channels.create node.Ports.Clients (Some store)
+            do! put channels.Current.Invoker "default" "after" (bytes "v")
+            do! edge.Start [ $"--replication.leader-address={node.ReplicationAddress}" ]
+            do! untilEqual "at the follower that runs Go Regatta" channels.Current.Invoker edge.V1 "default"
+            let! actual = content edge.V1 "default"
+            Expect.equal (List.map fst actual) [ "after"; "before" ] "the keys"
         })
 
 let private backups =
-    drill "its commands backup and restore work with us, under our access rules" (fun fleet ->
+    onRealNodes "its commands backup and restore work with us, under our access rules" (fun fleet ->
         task {
             let issued, files, root = issue fleet
             use go = new GoNode("leader", (files, issued.Store(None, "ca")))
@@ -369,7 +369,7 @@ let private backups =
             let! node = fleet.Leader(tls files @ [ "--api.client-cert-auth=false" ])
 
             let admin line = node.Run $"{line} --cacert {root.Authorities} --cert {root.Certificate} --key {root.Key}" |> output
-            use ours = Channels.to' node.Ports.Clients (Some(issued.Store(Some "root", "ca")))
+            use channels = Channels.create node.Ports.Clients (Some(issued.Store(Some "root", "ca")))
 
             for rule in [ "root * admin"; "job * read" ] do
                 let! _ = admin $"access grant {rule}"
@@ -395,26 +395,26 @@ let private backups =
                     Expect.stringContains (result.Out + result.Error) code "the error"
                 }
 
-            do! put ours.Current.Invoker "default" "replaced" (bytes "v")
+            do! put channels.Current.Invoker "default" "replaced" (bytes "v")
             do! run "backup" go.Ports.Clients "theirs" "" |> works
             do! run "restore" node.Ports.Clients "theirs" reader |> isRefused "PermissionDenied"
             do! run "restore" node.Ports.Clients "theirs" administrator |> works
-            let! restored = content ours.Current.Invoker "default"
-            let! empty = content ours.Current.Invoker "empty"
+            let! restored = content channels.Current.Invoker "default"
+            let! empty = content channels.Current.Invoker "empty"
             Expect.equal (restored, empty) (saved, []) "its backup, restored here"
 
             do! run "backup" node.Ports.Clients "ours" "" |> isRefused "Unauthenticated"
             do! run "backup" node.Ports.Clients "ours" reader |> works
-            do! put ours.Current.Invoker "default" "replaced" (bytes "v")
+            do! put channels.Current.Invoker "default" "replaced" (bytes "v")
             do! run "restore" node.Ports.Clients "ours" administrator |> works
-            let! again = content ours.Current.Invoker "default"
+            let! again = content channels.Current.Invoker "default"
             Expect.equal again saved "our backup, restored here"
 
             // This is why our snapshots and backups have each key twice.
             do! run "restore" go.Ports.Clients "theirs" "" |> works
-            let! own = content go.V1 "default"
-            Expect.isLessThan own.Length saved.Length "Go Regatta drops keys of its own backup"
-            printfn $"Go Regatta restores {own.Length} of {saved.Length} keys of its own backup"
+            let! goContent = content go.V1 "default"
+            Expect.isLessThan goContent.Length saved.Length "Go Regatta drops keys of its own backup"
+            printfn $"Go Regatta restores {goContent.Length} of {saved.Length} keys of its own backup"
             do! run "restore" go.Ports.Clients "ours" "" |> works
             let! back = content go.V1 "default"
             Expect.equal back saved "our backup, restored there"

@@ -15,7 +15,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private expiry =
-    drill "status and the metric show a root or an intermediate CA that expires before the node's certificate" (fun fleet ->
+    onRealNodes "status and the metric show a root or an intermediate CA that expires before the node's certificate" (fun fleet ->
         task {
             let today = DateTimeOffset.UtcNow
             let keys = Map [ for name in [ "root"; "middle"; "node" ] -> name, ECDsa.Create ECCurve.NamedCurves.nistP256 ]
@@ -31,16 +31,16 @@ let private expiry =
                 use issued = request.Create(X500DistinguishedName $"CN={issuer}", signer, today.AddDays -1., today.AddDays days, serial)
                 issued.ExportCertificatePem() + "\n"
 
-            let own, ca = fleet.Path "node.pem", fleet.Path "ca.crt"
+            let nodePem, ca = fleet.Path "node.pem", fleet.Path "ca.crt"
             File.WriteAllText(ca, issue "root" "root" 2.)
-            File.WriteAllText(own, issue "node" "middle" 100. + issue "middle" "root" 3. + keys["node"].ExportPkcs8PrivateKeyPem())
-            let! node = fleet.Leader [ "--tls.cert"; own; "--tls.key"; own; "--tls.ca"; ca; "--tls.client-auth"; "false" ]
+            File.WriteAllText(nodePem, issue "node" "middle" 100. + issue "middle" "root" 3. + keys["node"].ExportPkcs8PrivateKeyPem())
+            let! node = fleet.Leader [ "--tls.cert"; nodePem; "--tls.key"; nodePem; "--tls.ca"; ca; "--tls.client-auth"; "false" ]
             let! metrics = node.Metrics()
 
             for file, days in [ "ca.crt", 2.; "node.pem", 3. ] do
                 let time = today.AddDays days
                 Expect.isMatch metrics $"regatta_certificate_not_after_seconds.*{file}.* {time.ToUnixTimeSeconds()}" file
-                do! prints $"a certificate expires at {time:u}" (fun () -> node.Run $"status --cacert {ca}")
+                do! waitForOutput $"a certificate expires at {time:u}" (fun () -> node.Run $"status --cacert {ca}")
         })
 
 let private comparison =
@@ -48,23 +48,23 @@ let private comparison =
         let site (nodes: int list list) =
             let authority (id: int) = TrustedAuthority(Fingerprint = uint64 id, IsForJoins = (id >= 10))
             let report = SiteReport()
-            report.Authorities.AddRange(TrustedAuthorities.OfSite [ for ids in nodes -> List.map authority ids ])
+            report.Authorities.AddRange(TrustedCaComparison.Merge [ for ids in nodes -> List.map authority ids ])
             report
 
         let leaderSite = site [ [ 1; 2; 10 ]; [ 1; 10 ] ]
-        let missing report = TrustedAuthorities.Missing(report, leaderSite) |> Seq.length
+        let missing report = TrustedCaComparison.DescribeMissing(report, leaderSite) |> Seq.length
         Expect.equal (missing leaderSite) 1 "at the leader site itself"
 
         for nodes, expected in [ [ [ 1; 2; 3 ]; [] ], 0; [ [] ], 0; [ [ 1; 2 ]; [ 1 ] ], 1; [ [ 1; 11 ] ], 2 ] do
             Expect.equal (missing (site nodes)) expected $"%A{nodes}")
 
 let private rotation =
-    drill "a joined node fetches a new CA at its start and while it runs, and status names it while it cannot" (fun fleet ->
+    onRealNodes "a joined node fetches a new CA at its start and while it runs, and status names it while it cannot" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader [ "--api.ca-filename"; tls.File "both.crt" ]
             let! shop = tls.Join(home, "shop")
-            let files = nonNull (Regatta.Server.Sites.Joining.JoinedFiles.Find shop.Data)
+            let files = nonNull (Regatta.Server.Sites.Joining.JoinCredentialFiles.Find shop.Data)
 
             let add (file: string) =
                 use added = CertificateAuthority.Create(file, DateTimeOffset.UtcNow, TimeSpan.FromDays 30.)
@@ -79,15 +79,15 @@ let private rotation =
             do! home.Stop()
             let forClients = add "both.crt"
             shop.Launch()
-            do! fleet.Logs $"no node of the leader site answers at {Uri(home.AddressForSites).Authority}"
+            do! fleet.WaitForLog $"no node of the leader site answers at {Uri(home.ReplicationAddress).Authority}"
             do! home.Start()
-            do! arrives forClients files.ClientAuthorities
+            do! arrives forClients files.ClientCaFile
 
             File.Move(tls.File "join-ca.key", tls.File "away")
             let forSites = add "ca.crt"
-            do! prints "shop: a node lacks a CA of the leader site" (fun () -> tls.Run(home, "status"))
+            do! waitForOutput "shop: a node lacks a CA of the leader site" (fun () -> tls.Run(home, "status"))
             File.Move(tls.File "away", tls.File "join-ca.key")
-            do! arrives forSites files.ForSites.Authorities
+            do! arrives forSites files.SiteCertificates.Authorities
             let isCurrent outcome = outcome.Output.Contains "shop" && not (outcome.Output.Contains "lacks a CA")
             do! eventually "the finding ends" isCurrent (fun () -> tls.Run(home, "status"))
         })

@@ -13,7 +13,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// Writes a node's certificate from one of the fleet's CAs.
-let issue (tls: Secured) (authority: string) (site: string) =
+let issue (tls: SecuredFleet) (authority: string) (site: string) =
     use issuer = CertificateAuthority.Load(tls.File $"{authority}.crt", tls.File $"{authority}.key")
     let struct (certificate, key) = issuer.Issue("node", [| "127.0.0.1" |], DateTimeOffset.UtcNow, TimeSpan.FromDays 1., site)
     let file = tls.File $"{authority}-{site}.pem"
@@ -21,88 +21,93 @@ let issue (tls: Secured) (authority: string) (site: string) =
     CertificateFiles(Certificate = file, Key = file, Authorities = tls.File "ca.crt")
 
 let private strangers =
-    drill "even without access rules, a stranger can only redeem tokens, and the join CA yields no client and no other site" (fun fleet ->
-        task {
-            let tls = Secured fleet
-            // A careless operator trusts the join CA for clients.
-            let! nodes = tls.Found(1, [ "--api.ca-filename"; tls.File "both.crt" ])
-            let home = nodes.Head
-            use stranger = connect home.Ports.Replication tls.Stranger
-            let raw = Marshallers.Create<byte array>(id, id)
+    onRealNodes
+        "even without access rules, a stranger can only redeem tokens, and the join CA yields no client and no other site"
+        (fun fleet ->
+            task {
+                let tls = SecuredFleet fleet
+                // A careless operator trusts the join CA for clients.
+                let! nodes = tls.Bootstrap(1, [ "--api.ca-filename"; tls.File "both.crt" ])
+                let home = nodes.Head
+                use stranger = connect home.Ports.Replication tls.AnonymousFiles
+                let raw = Marshallers.Create<byte array>(id, id)
 
-            for service in
-                [ yield! Replication.ReplicationReflection.Descriptor.Services
-                  V1.KV.Descriptor
-                  V1.Tables.Descriptor
-                  V1Ext.Etcd.Descriptor
-                  V1Ext.Releases.Descriptor ] do
-                for method in service.Methods do
-                    let called = Method<byte array, byte array>(MethodType.ServerStreaming, service.FullName, method.Name, raw, raw)
-                    use call = stranger.Current.Invoker.AsyncServerStreamingCall(called, null, patiently (), [||])
-                    let! status = fullStatusOf (call.ResponseStream.MoveNext CancellationToken.None)
-                    Expect.stringContains status.Detail "need a certificate" method.FullName
+                for service in
+                    [ yield! Replication.ReplicationReflection.Descriptor.Services
+                      V1.KV.Descriptor
+                      V1.Tables.Descriptor
+                      V1Ext.Etcd.Descriptor
+                      V1Ext.Releases.Descriptor ] do
+                    for method in service.Methods do
+                        let called = Method<byte array, byte array>(MethodType.ServerStreaming, service.FullName, method.Name, raw, raw)
+                        use call = stranger.Current.Invoker.AsyncServerStreamingCall(called, null, withTestTimeout (), [||])
+                        let! status = fullStatusOf (call.ResponseStream.MoveNext CancellationToken.None)
+                        Expect.stringContains status.Detail "need a certificate" method.FullName
 
-            let large = Replication.RedeemRequest(Secret = String('x', 20_000))
-            let invitations = Replication.Invitations.InvitationsClient stranger.Current.Invoker
-            let! refusal = fullStatusOf (invitations.RedeemAsync(large, patiently ()).ResponseAsync)
-            Expect.stringContains refusal.Detail "need a certificate" "a large request to redeem a token"
+                let large = Replication.RedeemRequest(Secret = String('x', 20_000))
+                let invitations = Replication.Invitations.InvitationsClient stranger.Current.Invoker
+                let! refusal = fullStatusOf (invitations.RedeemAsync(large, withTestTimeout ()).ResponseAsync)
+                Expect.stringContains refusal.Detail "need a certificate" "a large request to redeem a token"
 
-            let! edge = tls.Join(home, "edge")
+                let! edge = tls.Join(home, "edge")
 
-            for node in [ home; edge ] do
-                use client = connect node.Ports.Clients (joinedFiles edge)
-                let request = V1.RangeRequest(Table = bytes "default", Key = bytes "any")
-                let! status = fullStatusOf (V1.KV.KVClient(client.Current.Invoker).RangeAsync(request, patiently ()).ResponseAsync)
-                Expect.notEqual status.StatusCode StatusCode.OK "a joined node as a client"
+                for node in [ home; edge ] do
+                    use client = connect node.Ports.Clients (joinedFiles edge)
+                    let request = V1.RangeRequest(Table = bytes "default", Key = bytes "any")
 
-            do! fleet.Logs "was issued for a join token"
-            let! forged = listTables home (issue tls "join-ca" "home")
-            Expect.notEqual forged.StatusCode StatusCode.OK "a certificate that a thief of the join CA's key has made"
-            do! fleet.Logs "from the join CA, but was not issued to a node that joined"
-        })
+                    let! status =
+                        fullStatusOf (V1.KV.KVClient(client.Current.Invoker).RangeAsync(request, withTestTimeout ()).ResponseAsync)
+
+                    Expect.notEqual status.StatusCode StatusCode.OK "a joined node as a client"
+
+                do! fleet.WaitForLog "was issued for a join token"
+                let! forged = listTables home (issue tls "join-ca" "home")
+                Expect.notEqual forged.StatusCode StatusCode.OK "a certificate that a thief of the join CA's key has made"
+                do! fleet.WaitForLog "from the join CA, but was not issued to a node that joined"
+            })
 
 let private reuse =
-    drill "a used token yields no certificate for another key, or for its own key once that is revoked" (fun fleet ->
+    onRealNodes "a used token yields no certificate for another key, or for its own key once that is revoked" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! token = tls.Invite(home, "edge")
-            let own = issue tls "ca" "any"
+            let certificateFiles = issue tls "ca" "any"
 
-            let redeem what keyFile expected =
+            let redeem description keyFile expected =
                 task {
                     let! status = tls.Redeem(home, token, ?keyFile = keyFile)
-                    Expect.equal status.StatusCode expected what
+                    Expect.equal status.StatusCode expected description
                 }
 
-            do! redeem "the first use" (Some own.Key) StatusCode.OK
+            do! redeem "the first use" (Some certificateFiles.Key) StatusCode.OK
             do! redeem "a use with another key" None StatusCode.PermissionDenied
-            do! redeem "a renewal" (Some own.Key) StatusCode.OK
-            do! tls.Run(home, $"access revoke --certificate {own.Certificate} *") |> succeeds
-            do! redeem "a renewal of the revoked key" (Some own.Key) StatusCode.PermissionDenied
+            do! redeem "a renewal" (Some certificateFiles.Key) StatusCode.OK
+            do! tls.Run(home, $"access revoke --certificate {certificateFiles.Certificate} *") |> succeeds
+            do! redeem "a renewal of the revoked key" (Some certificateFiles.Key) StatusCode.PermissionDenied
         })
 
 let private impostor =
-    drill "a node does not send its token to a joined site that has taken the leader site's address" (fun fleet ->
+    onRealNodes "a node does not send its token to a joined site that has taken the leader site's address" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! hostile = tls.Join(home, "hostile")
-            do! tls.Run(hostile, "kv put a 1") |> fails "lacks the right 'forward'"
-            do! tls.Run(home, "site invite root") |> fails "is taken"
+            do! tls.Run(hostile, "kv put a 1") |> expectFailure "lacks the right 'forward'"
+            do! tls.Run(home, "site invite root") |> expectFailure "is taken"
             let! token = tls.Invite(home, "edge")
-            home.Link.LeadTo(Some hostile.Ports.Replication)
+            home.Link.ForwardTo(Some hostile.Ports.Replication)
             let edge = tls.Site(1).Head
             edge.Launch [ "--join"; token ]
-            do! fleet.Logs "the certificate of 'hostile' is not signed by a trusted CA"
+            do! fleet.WaitForLog "the certificate of 'hostile' is not signed by a trusted CA"
             home.Reconnect()
-            do! edge.Ready()
+            do! edge.WaitForReady()
         })
 
 let private forgetting =
-    drill "site forget revokes tokens and certificates, and inviting the name again revives none of them" (fun fleet ->
+    onRealNodes "site forget revokes tokens and certificates, and inviting the name again revives none of them" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! edge = tls.Join(home, "edge")
             let! unused = tls.Invite(home, "edge --add")
@@ -112,20 +117,20 @@ let private forgetting =
             do! edge.Stop()
             do! tls.Run(home, "site forget edge --force --yes") |> succeeds
             let! token = tls.Invite(home, "edge")
-            do! refuses fleet "revoked" $"--join {unused}"
+            do! expectStartFailure fleet "revoked" $"--join {unused}"
             do! edge.Start [ "--join"; token ]
             do! tls.Run(home, "kv put greeting hello") |> succeeds
-            do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
+            do! waitForOutput "hello" (fun () -> tls.Run(edge, "kv get greeting"))
 
-            for former in [ stolen; issue tls "ca" "edge" ] do
-                let! after = listTables home former
-                Expect.stringContains after.Detail "was revoked" former.Certificate
+            for oldFiles in [ stolen; issue tls "ca" "edge" ] do
+                let! after = listTables home oldFiles
+                Expect.stringContains after.Detail "was revoked" oldFiles.Certificate
         })
 
 let private restore =
-    drill "a leader site that is restored from a copy refuses a token that was used after the copy" (fun fleet ->
+    onRealNodes "a leader site that is restored from a copy refuses a token that was used after the copy" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! token = tls.Invite(home, "edge")
             do! home.Stop()
@@ -136,19 +141,19 @@ let private restore =
             do! home.Stop()
             restore ()
             do! home.Start()
-            do! refuses fleet "predates a restore" $"--join {token}"
+            do! expectStartFailure fleet "predates a restore" $"--join {token}"
         })
 
 let private promotion =
-    drill "a forced promotion revives no used token, and a revocation that it has missed is repeated" (fun fleet ->
+    onRealNodes "a forced promotion revives no used token, and a revocation that it has missed is repeated" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! edge = tls.Join(home, "edge")
             let! token = tls.Invite(home, "late")
             do! edge.Stop()
             let! standby = fleet.Follower(home, tls.Options)
-            do! prints "group:late" (fun () -> tls.Run(standby, "access list"))
+            do! waitForOutput "group:late" (fun () -> tls.Run(standby, "access list"))
             do! standby.Stop()
 
             let! first = tls.Redeem(home, token)
@@ -158,7 +163,7 @@ let private promotion =
             let! _ = tls.Invite(home, "edge")
             do! home.Stop()
             standby.Launch()
-            do! prints "group:late" (fun () -> tls.Run(standby, "access list"))
+            do! waitForOutput "group:late" (fun () -> tls.Run(standby, "access list"))
             do! tls.Run(standby, "site promote --force --yes") |> succeeds
             let! second = tls.Redeem(standby, token)
             Expect.stringContains second.Detail "predates a restore or forced promotion" "the second use"

@@ -8,8 +8,8 @@ open Regatta.Scenario.Tests.Inviting
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private backup (fleet: Fleet) = $"""backup create {fleet.Path "backups"}"""
-let private restore (fleet: Fleet) = $"""backup restore {fleet.Path "backups"} --replace --yes"""
+let private backupCommand (fleet: Fleet) = $"""backup create {fleet.Path "backups"}"""
+let private restoreCommand (fleet: Fleet) = $"""backup restore {fleet.Path "backups"} --replace --yes"""
 
 let private startEmpty (node: Node) =
     task {
@@ -18,7 +18,7 @@ let private startEmpty (node: Node) =
         do! node.Start()
     }
 
-let private isRefused (text: string) (home: Node) files =
+let private expectRefused (text: string) (home: Node) files =
     task {
         let! status = listTables home files
         Expect.equal status.StatusCode StatusCode.PermissionDenied text
@@ -26,9 +26,9 @@ let private isRefused (text: string) (home: Node) files =
     }
 
 let private returns =
-    drill "a site is refused until it is admitted, keeps its newer data, and returns with its key and its limit" (fun fleet ->
+    onRealNodes "a site is refused until it is admitted, keeps its newer data, and returns with its key and its limit" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let run line = tls.Run(home, line)
             let! token = tls.Invite(home, "shop --tables default")
@@ -37,30 +37,35 @@ let private returns =
             let! stolen = tls.Join(home, "stolen")
             do! stolen.Stop()
             let! late = tls.Invite(home, "late")
-            do! runAll run [ "table create payroll"; "kv put a saved"; backup fleet; "kv put a newer"; "site forget stolen --force --yes" ]
+
+            do!
+                runAll
+                    run
+                    [ "table create payroll"; "kv put a saved"; backupCommand fleet; "kv put a newer"; "site forget stolen --force --yes" ]
+
             let! spent = tls.Redeem(home, late)
             Expect.equal spent.StatusCode StatusCode.OK "the use of a token after the backup"
-            do! prints "newer" (fun () -> tls.Run(shop, "kv get a"))
+            do! waitForOutput "newer" (fun () -> tls.Run(shop, "kv get a"))
 
             do! startEmpty home
-            do! isRefused "was revoked" home (joinedFiles shop)
+            do! expectRefused "was revoked" home (joinedFiles shop)
             // What an interrupted restore leaves: only some of the tables.
-            do! run $"{restore fleet} --tables payroll" |> succeeds
-            do! isRefused "has not been admitted" home (joinedFiles shop)
-            do! prints "admitted after a restore: shop, stolen" (fun () -> run "status")
-            do! refuses fleet "predates a restore" $"--join {late}"
-            do! refuses fleet "already been used" $"--join {token}"
-            do! isRefused "was revoked" home (JoinAttackTests.issue tls "ca" "late")
-            do! run "site invite shop --admit --tables * --yes" |> fails "cannot be used with --admit"
-            do! prints "admit shop, with the tables default and the rights follow" (fun () -> run "site invite * --admit --dry-run")
+            do! run $"{restoreCommand fleet} --tables payroll" |> succeeds
+            do! expectRefused "has not been admitted" home (joinedFiles shop)
+            do! waitForOutput "admitted after a restore: shop, stolen" (fun () -> run "status")
+            do! expectStartFailure fleet "predates a restore" $"--join {late}"
+            do! expectStartFailure fleet "already been used" $"--join {token}"
+            do! expectRefused "was revoked" home (JoinAttackTests.issue tls "ca" "late")
+            do! run "site invite shop --admit --tables * --yes" |> expectFailure "cannot be used with --admit"
+            do! waitForOutput "admit shop, with the tables default and the rights follow" (fun () -> run "site invite * --admit --dry-run")
             do! run "site invite shop --admit --yes" |> succeeds
-            do! isRefused "has not been admitted" home (joinedFiles stolen)
-            do! runAll run [ "site forget stolen --force --yes"; restore fleet; "site invite * --admit --yes" ]
-            do! isRefused "was forgotten" home (joinedFiles stolen)
+            do! expectRefused "has not been admitted" home (joinedFiles stolen)
+            do! runAll run [ "site forget stolen --force --yes"; restoreCommand fleet; "site invite * --admit --yes" ]
+            do! expectRefused "was forgotten" home (joinedFiles stolen)
 
-            do! prints "except for join/" (fun () -> tls.Run(shop, "status"))
-            let! kept = tls.Run(shop, "kv get a") |> output
-            Expect.equal kept "newer" "the admitted site's data"
+            do! waitForOutput "except for join/" (fun () -> tls.Run(shop, "status"))
+            let! keptValue = tls.Run(shop, "kv get a") |> output
+            Expect.equal keptValue "newer" "the admitted site's data"
             do! shop.Stop()
             Directory.Move(shop.Data, fleet.Path "old")
             Directory.CreateDirectory shop.Data |> ignore
@@ -68,34 +73,34 @@ let private returns =
 
             for _ in 1..2 do
                 do! shop.Start [ "--join"; token ]
-                do! prints "saved" (fun () -> tls.Run(shop, "kv get a"))
-                do! tls.Run(shop, "kv get a -t payroll") |> fails "is limited to the tables default"
+                do! waitForOutput "saved" (fun () -> tls.Run(shop, "kv get a"))
+                do! tls.Run(shop, "kv get a -t payroll") |> expectFailure "is limited to the tables default"
                 do! shop.Stop()
         })
 
 let private openWindow =
-    drill "sites that connect or are invited before the rules are restored get no rights, and a forgotten one stays so" (fun fleet ->
+    onRealNodes "sites that connect or are invited before the rules are restored get no rights, and a forgotten one stays so" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let run line = tls.Run(home, line)
             let! stolen = tls.Join(home, "stolen --tables default")
             do! stolen.Stop()
-            do! runAll run [ "access grant group:standby * follow,promote"; backup fleet ]
+            do! runAll run [ "access grant group:standby * follow,promote"; backupCommand fleet ]
             do! startEmpty home
 
             let revoked = JoinAttackTests.issue tls "ca" "revoked"
             let files = [ "--tls.cert"; revoked.Certificate; "--tls.key"; revoked.Key; "--tls.ca"; revoked.Authorities ]
             let! _ = fleet.Follower(home, named "revoked" @ files)
             let! impostor = tls.Join(home, "standby")
-            do! prints "do not let group:revoked follow" (fun () -> run $"{restore fleet} --dry-run")
-            do! runAll run [ "site forget stolen --force --yes"; restore fleet; "site invite * --admit --yes" ]
-            do! isRefused "lacks the right 'follow'" home revoked
-            do! isRefused "was revoked" home (joinedFiles impostor)
-            do! isRefused "was forgotten" home (joinedFiles stolen)
+            do! waitForOutput "do not let group:revoked follow" (fun () -> run $"{restoreCommand fleet} --dry-run")
+            do! runAll run [ "site forget stolen --force --yes"; restoreCommand fleet; "site invite * --admit --yes" ]
+            do! expectRefused "lacks the right 'follow'" home revoked
+            do! expectRefused "was revoked" home (joinedFiles impostor)
+            do! expectRefused "was forgotten" home (joinedFiles stolen)
         })
 
-let private limitIs (expected: string) (run: string -> System.Threading.Tasks.Task<Outcome>) =
+let private expectLimit (expected: string) (run: string -> System.Threading.Tasks.Task<Outcome>) =
     task {
         let! limits = run "limit list site-tables" |> output
         Expect.isMatch limits $"shop.*{expected}" "the site's limit"
@@ -105,37 +110,37 @@ let private withoutRules =
     simulated "a backup without rules restores table limits once, and a site that is forgotten and invited keeps its limit" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            do! runAll home.Run [ "site invite shop --tables prices"; backup fleet ]
+            do! runAll home.Run [ "site invite shop --tables prices"; backupCommand fleet ]
             let! rebuilt = fleet.Leader()
-            do! rebuilt.Run(restore fleet) |> succeeds
-            do! limitIs "prices" rebuilt.Run
+            do! rebuilt.Run(restoreCommand fleet) |> succeeds
+            do! expectLimit "prices" rebuilt.Run
 
             for live in [ home; rebuilt ] do
-                do! runAll live.Run [ "limit set site-tables shop menus --yes"; restore fleet ]
-                do! limitIs "menus" live.Run
+                do! runAll live.Run [ "limit set site-tables shop menus --yes"; restoreCommand fleet ]
+                do! expectLimit "menus" live.Run
 
             do! runAll home.Run [ "site forget shop --force --yes"; "site forget shop --force --yes"; "site invite shop" ]
-            do! limitIs "menus" home.Run
+            do! expectLimit "menus" home.Run
         })
 
 let private olderBackup =
-    drill "after a backup without invitations, as from 1.0.0-rc.1, one invitation brings a site back with its limit" (fun fleet ->
+    onRealNodes "after a backup without invitations, as from 1.0.0-rc.1, one invitation brings a site back with its limit" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let run line = tls.Run(home, line)
             // That version saved only these records of a joined site.
             do! runAll run [ "access grant group:shop * follow"; "limit set site-tables shop default --yes" ]
-            do! runAll run [ "table create payroll"; backup fleet ]
+            do! runAll run [ "table create payroll"; backupCommand fleet ]
             do! startEmpty home
-            do! run (restore fleet) |> succeeds
-            do! run "site invite shop" |> fails "use --add"
+            do! run (restoreCommand fleet) |> succeeds
+            do! run "site invite shop" |> expectFailure "use --add"
 
             for name in [ "root"; "home" ] do
-                do! run $"site invite {name} --add" |> fails "has not been invited"
+                do! run $"site invite {name} --add" |> expectFailure "has not been invited"
 
             let! shop = tls.Join(home, "shop --add")
-            do! tls.Run(shop, "kv get a -t payroll") |> fails "is limited to the tables default"
+            do! tls.Run(shop, "kv get a -t payroll") |> expectFailure "is limited to the tables default"
         })
 
 let tests = testList "sites after a restore" (withoutRules :: List.map Tier.medium [ returns; openWindow; olderBackup ])

@@ -13,15 +13,15 @@ open Regatta.Testing.Sites
 
 // TLS reads the machine's clock, so these tests move the dates of the certificates instead.
 let private restart (direction: string) (years: int) =
-    drill $"the nodes of a site restart and commit a write while their clocks are years {direction}" (fun fleet ->
+    onRealNodes $"the nodes of a site restart and commit a write while their clocks are years {direction}" (fun fleet ->
         task {
             let issued, day = fleet.Certificates "certificates", TimeSpan.FromDays 1.
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
             issued.Issue("ca", "api", [ "127.0.0.1" ])
-            let api, own, ca = issued.Files(Some "api", "ca"), fleet.Path "node.pem", fleet.Path "ca.pem"
+            let api, nodePem, ca = issued.Files(Some "api", "ca"), fleet.Path "node.pem", fleet.Path "ca.pem"
 
             let options =
-                [ "--tls.cert"; own; "--tls.key"; own; "--tls.ca"; ca; "--tls.client-auth=false" ]
+                [ "--tls.cert"; nodePem; "--tls.key"; nodePem; "--tls.ca"; ca; "--tls.client-auth=false" ]
                 @ [ "--api.cert-filename"; api.Certificate; "--api.key-filename"; api.Key ]
 
             let site = fleet.LeaderSite(3, options)
@@ -29,7 +29,7 @@ let private restart (direction: string) (years: int) =
             for date in [ DateTimeOffset.UtcNow; DateTimeOffset.UtcNow.AddYears(-years) ] do
                 use issuer = CertificateAuthority.Create("peers", date, day)
                 let struct (certificate, key) = issuer.Issue("node", [| "127.0.0.1" |], date, day)
-                File.WriteAllText(own, certificate + key)
+                File.WriteAllText(nodePem, certificate + key)
                 File.WriteAllText(ca, issuer.Certificate)
                 site |> List.iter _.Launch()
 
@@ -43,9 +43,9 @@ let private restart (direction: string) (years: int) =
         })
 
 let private joined =
-    drill "a joined node starts with a wrong clock, and renews an expired certificate while its peers refuse it" (fun fleet ->
+    onRealNodes "a joined node starts with a wrong clock, and renews an expired certificate while its peers refuse it" (fun fleet ->
         task {
-            let tls = Secured fleet
+            let tls = SecuredFleet fleet
             let! home = tls.Leader []
             let! tokens = tls.Invite(home, "eu --nodes 127.0.0.1,127.0.0.1,127.0.0.1")
             let site = tls.Site 3
@@ -64,10 +64,10 @@ let private joined =
             Regatta.Storage.Files.MirroredFile.Write(file, Text.Encoding.UTF8.GetBytes expired)
             home.Link.Close()
             node.Launch()
-            do! fleet.Logs "the certificate of 'eu' expired on"
+            do! fleet.WaitForLog "the certificate of 'eu' expired on"
             home.Reconnect()
             do! tls.Run(home, "kv put greeting hello") |> succeeds
-            do! prints "hello" (fun () -> tls.Run(node, "kv get greeting"))
+            do! waitForOutput "hello" (fun () -> tls.Run(node, "kv get greeting"))
         })
 
 let tests = testList "wrong clocks" (List.map Tier.medium [ restart "ahead" 5; restart "back" -5; joined ])

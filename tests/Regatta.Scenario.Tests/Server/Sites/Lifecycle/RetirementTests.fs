@@ -11,28 +11,28 @@ open Regatta.Testing.Sites
 
 let private lag = TimeSpan.FromSeconds 2.
 
-let private siteWithBackup (fleet: Fleet) (place: string) =
+let private siteWithBackup (fleet: Fleet) (location: string) =
     task {
         let nodes = fleet.LeaderSite(3, [])
         do! Fleet.Start nodes
-        do! runAll nodes.Head.Run [ "kv put a saved"; $"backup create {place}"; "kv put a former" ]
+        do! runAll nodes.Head.Run [ "kv put a saved"; $"backup create {location}"; "kv put a former" ]
         return nodes
     }
 
-/// `opened`: how often nodes open a table before the command can do without them.
-let private lagging (operation: string) (command: string -> string) (opened: int) =
+/// `openCount`: how often nodes open a table before the command can do without them.
+let private laggingNodeTest (operation: string) (command: string -> string) (openCount: int) =
     onlySimulated $"a node whose catalogue lags confirms no write or read in the former table after {operation}" (fun fleet ->
         task {
-            let place = fleet.Path "backups"
-            let! nodes = siteWithBackup fleet place
+            let location = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet location
             let mutable hasLagged = false
 
             // The command overtakes the other nodes only if it runs at the catalogue's Raft leader.
             for node in nodes do
                 let logged = fleet.Log.Length
-                let running = node.Run(command place)
+                let running = node.Run(command location)
 
-                while Regex.Count(fleet.Log.Substring logged, "opened at revision") < opened && not running.IsCompleted do
+                while Regex.Count(fleet.Log.Substring logged, "opened at revision") < openCount && not running.IsCompleted do
                     do! sleep 1.
 
                 node.DelayCatalogue lag
@@ -45,10 +45,10 @@ let private lagging (operation: string) (command: string -> string) (opened: int
                 let! reads = Task.WhenAll(other.Run "kv get a --consistency global", other.Run "kv get a --max-staleness 400ms")
                 Expect.all reads (fun read -> not (read.Output.Contains "former")) "reads after the command"
                 let! write = writing
-                let! kept = node.Run "kv get b --consistency global"
-                Expect.isTrue (write.Code <> 0 || kept.Output.Contains "late") "an acknowledged write is kept"
+                let! retained = node.Run "kv get b --consistency global"
+                Expect.isTrue (write.Code <> 0 || retained.Output.Contains "late") "an acknowledged write is kept"
                 do! sleep lag.TotalMilliseconds
-                do! runAll node.Run [ $"backup restore {place} --replace --yes"; "kv put a former" ]
+                do! runAll node.Run [ $"backup restore {location} --replace --yes"; "kv put a former" ]
                 do! sleep lag.TotalMilliseconds
 
             Expect.isTrue hasLagged "a command ended while other nodes lagged"
@@ -83,13 +83,13 @@ let private abort =
     onlySimulated "an abort that a restore overtakes is not acknowledged" (fun fleet ->
         task {
             let! node = fleet.Leader()
-            let place = fleet.Path "backups"
+            let location = fleet.Path "backups"
             do! runAll node.Run [ $"release init default --plan {writePlan fleet}"; "kv put a bad -t default@draft" ]
-            do! runAll node.Run [ "release start default --yes"; $"backup create {place}" ]
+            do! runAll node.Run [ "release start default --yes"; $"backup create {location}" ]
             List.iter (fun ring -> node.DelayCommits($"default@{ring}", lag)) [ "canary"; "world" ]
             let aborting = node.Run "release abort default"
-            do! fleet.Logs "Aborted"
-            do! node.Run $"backup restore {place} --replace --yes" |> succeeds
+            do! fleet.WaitForLog "Aborted"
+            do! node.Run $"backup restore {location} --replace --yes" |> succeeds
             let! outcome = aborting
             Expect.stringContains outcome.Errors "could not confirm that the command took effect" "the abort"
         })
@@ -117,7 +117,7 @@ let private imported =
             node.DelayCommits("default", lag)
             let writing = node.Run "kv put a late"
             do! sleep 200.
-            use load = Regatta.Protocol.V1Ext.Import.ImportClient(node.V1).Load(patiently ())
+            use load = Regatta.Protocol.V1Ext.Import.ImportClient(node.V1).Load(withTestTimeout ())
             do! load.RequestStream.WriteAsync(Regatta.Protocol.V1Ext.ImportLoadRequest(Table = "default", Source = "etcd", Revision = 1L))
             let! write = writing
             Expect.stringContains write.Errors "is being replaced" "the write"
@@ -130,11 +130,11 @@ let private imported =
             do! node.Run "kv put b later" |> succeeds
         })
 
-let private damaged (count: int) (asked: int) =
-    drill $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {asked}" (fun fleet ->
+let private damagedTableTest (count: int) (targetNode: int) =
+    onRealNodes $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {targetNode}" (fun fleet ->
         task {
-            let place = fleet.Path "backups"
-            let! nodes = siteWithBackup fleet place
+            let location = fleet.Path "backups"
+            let! nodes = siteWithBackup fleet location
 
             for node in List.take count nodes do
                 do! node.Stop()
@@ -146,7 +146,7 @@ let private damaged (count: int) (asked: int) =
                 node.Launch()
                 do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
 
-            do! nodes[asked - 1].Run $"backup restore {place} --replace --yes" |> succeeds
+            do! nodes[targetNode - 1].Run $"backup restore {location} --replace --yes" |> succeeds
 
             for node in nodes do
                 do! untilPrints "saved" (fun () -> node.Run "kv get a")
@@ -155,11 +155,11 @@ let private damaged (count: int) (asked: int) =
 let tests =
     testList
         "retirement"
-        [ lagging "a deletion" (fun _ -> "table delete default --yes") 0
-          lagging "a restore" (fun place -> $"backup restore {place} --replace --yes") 3
+        [ laggingNodeTest "a deletion" (fun _ -> "table delete default --yes") 0
+          laggingNodeTest "a restore" (fun location -> $"backup restore {location} --replace --yes") 3
           overtaken
           imported
           Tier.medium abort
           Tier.medium draft
-          Tier.medium (damaged 1 1)
-          Tier.medium (damaged 2 3) ]
+          Tier.medium (damagedTableTest 1 1)
+          Tier.medium (damagedTableTest 2 3) ]

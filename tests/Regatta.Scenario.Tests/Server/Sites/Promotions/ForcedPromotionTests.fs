@@ -7,13 +7,14 @@ open Regatta.Scenario.Tests.ArrivalTests
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private knows (node: Node) (site: string) = says node "site promote --force --dry-run" $"site {site} answers"
+let private waitForReachable (node: Node) (site: string) = waitForOutput node "site promote --force --dry-run" $"site {site} answers"
 
-let private has (node: Node) (table: string) (key: string) (value: string) = says node $"kv get {key} --table {table}" value
+let private waitForValue (node: Node) (table: string) (key: string) (value: string) =
+    waitForOutput node $"kv get {key} --table {table}" value
 
 let private isFollower (node: Node) =
     task {
-        let! reply = V1Ext.Site.SiteClient(node.V1).FollowingAsync(V1Ext.FollowingRequest(), patiently ())
+        let! reply = V1Ext.Site.SiteClient(node.V1).FollowingAsync(V1Ext.FollowingRequest(), withTestTimeout ())
         return reply.IsFollower
     }
 
@@ -22,15 +23,15 @@ let private ahead =
         task {
             let! leader = fleet.Leader(named "lost")
             let! third = fleet.Follower(leader, named "third")
-            let way = fleet.Link()
-            way.LeadTo(Some leader.Ports.Replication)
-            let site = fleet.Site("follower", 3, [ "--replication.leader-address"; way.Address ])
+            let link = fleet.Link()
+            link.ForwardTo(Some leader.Ports.Replication)
+            let site = fleet.Site("follower", 3, [ "--replication.leader-address"; link.Address ])
             site |> List.iter _.Launch()
             let next = site.Head
             let! shared = leader.Put("key", "shared")
-            do! next.Reaches shared
-            do! knows next "third"
-            way.Close()
+            do! next.WaitForRevision shared
+            do! waitForReachable next "third"
+            link.Close()
 
             let! last = leader.Put("key", "ahead")
             do! leader.Run "table create young" |> succeeds
@@ -40,7 +41,7 @@ let private ahead =
             do! leader.Run $"""backup restore {fleet.Path "backups"} --tables default --as copy""" |> succeeds
 
             for table, value in [ "default", "ahead"; "young", "hatched"; "copy", "ahead" ] do
-                do! has third table "key" value
+                do! waitForValue third table "key" value
 
             do! leader.Stop()
 
@@ -58,13 +59,13 @@ let private ahead =
             Expect.equal unconfirmed.Code 2 "no terminal and no --yes"
 
             // The third site stops answering between the plan and its execution.
-            let! accepted = V1Ext.Site.SiteClient(next.V1).PlanPromotionAsync(V1Ext.PlanPromotionRequest(), patiently ())
+            let! accepted = V1Ext.Site.SiteClient(next.V1).PlanPromotionAsync(V1Ext.PlanPromotionRequest(), withTestTimeout ())
             third.Link.Close()
             let request = V1Ext.PromoteRequest(Force = true)
             request.Planned.AddRange accepted.Tables
 
             try
-                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(request, patiently ())
+                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(request, withTestTimeout ())
                 failtest "promoted with less than the plan said"
             with :? Grpc.Core.RpcException as e ->
                 Expect.stringContains e.Status.Detail "no reachable site has it now" "the refusal"
@@ -72,16 +73,16 @@ let private ahead =
             third.Reconnect()
             let! follows = isFollower next
             Expect.isTrue follows "nothing has changed so far"
-            do! knows next "third"
+            do! waitForReachable next "third"
 
             let! promoted = next.Run "site promote --force --yes -o simple" |> output
             Expect.stringContains promoted $"default\t{last}\t{last}" "what it had before its epoch"
             let! after = next.Put("after", "v")
-            do! third.Reaches after
+            do! third.WaitForRevision after
 
             for node in third :: site do
                 for table, value in [ "default", "ahead"; "young", "hatched"; "copy", "ahead" ] do
-                    do! has node table "key" value
+                    do! waitForValue node table "key" value
 
             let! surplus = third.Run "site surplus -o simple" |> output
             Expect.equal surplus "" "the third site has given up nothing"
@@ -93,47 +94,47 @@ let private lateTable =
             let! leader = fleet.Leader(named "former")
             let! third = fleet.Follower(leader, named "third")
             let! next = fleet.Follower leader
-            do! knows next "third"
+            do! waitForReachable next "third"
 
             // The new table is in the site's log, but is committed only after the catch-up.
             next.DelayCommits("catalogue", System.TimeSpan.FromSeconds 4.0)
             do! leader.Run "table create late" |> succeeds
             do! leader.Run "kv put key value --table late" |> succeeds
-            do! has third "late" "key" "value"
+            do! waitForValue third "late" "key" "value"
             leader.Link.Close()
 
             let! aborted = next.Run "site promote --force --yes --skip-sites third,former"
             Expect.stringContains aborted.Errors "table 'late' was created, replaced or deleted during the promotion" "the first attempt"
             do! next.Run "site promote --force --yes" |> succeeds
-            do! has next "late" "key" "value"
+            do! waitForValue next "late" "key" "value"
         })
 
 let private missing =
-    drill "a forced promotion is refused while a table is missing, unless another site has it or it is given up by name" (fun fleet ->
+    onRealNodes "a forced promotion is refused while a table is missing, unless another site has it or it is given up by name" (fun fleet ->
         task {
             let! leader = fleet.Leader smallMessages
             let! third = fleet.Follower(leader, named "third")
             let! next = fleet.Follower leader
-            do! knows next "third"
+            do! waitForReachable next "third"
             do! next.Stop()
 
             let fill (table: string) =
                 task {
                     do! leader.Run $"table create {table}" |> succeeds
 
-                    for key, value in [ "early", "v"; "large", large (); "last", "whole" ] do
+                    for key, value in [ "early", "v"; "large", largeValue (); "last", "whole" ] do
                         let put = V1.PutRequest(Table = bytes table, Key = bytes key, Value = bytes value)
-                        let! _ = V1.KV.KVClient(leader.V1).PutAsync(put, patiently ())
+                        let! _ = V1.KV.KVClient(leader.V1).PutAsync(put, withTestTimeout ())
                         ()
                 }
 
             do! fill "copied"
-            do! has third "copied" "last" "whole"
+            do! waitForValue third "copied" "last" "whole"
             do! third.Stop()
             do! fill "lost"
-            thin leader
+            blockLargeFrames leader
             next.Launch()
-            do! says next "kv get last --table lost" "has not been replicated"
+            do! waitForOutput next "kv get last --table lost" "has not been replicated"
             do! leader.Stop()
 
             let isRefused (options: string) (lacking: string) =
@@ -146,40 +147,40 @@ let private missing =
             do! isRefused "--give-up-tables lost" "copied,lost"
 
             try
-                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), patiently ())
+                let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), withTestTimeout ())
                 failtest "promoted through the API without its tables"
             with :? Grpc.Core.RpcException as e ->
                 Expect.stringContains e.Status.Detail "would lose table 'copied'" "the node checks, too"
 
             do! third.Start()
-            do! knows next "third"
+            do! waitForReachable next "third"
             do! isRefused "" "lost"
             do! next.Run "site promote --force --yes --give-up-tables lost" |> succeeds
             let! copied = next.Run "kv get last --table copied" |> output
             Expect.equal copied "whole" "the table of the third site"
-            do! says next "kv get early --table lost" "not found"
+            do! waitForOutput next "kv get early --table lost" "not found"
 
             // The only whole copy of the table is not deleted.
             do! leader.Start()
-            do! says leader "site surplus --table lost" "whole"
+            do! waitForOutput leader "site surplus --table lost" "whole"
         })
 
 let private replaced =
-    drill "a table that is given up leaves the table that it was to replace in quarantine" (fun fleet ->
+    onRealNodes "a table that is given up leaves the table that it was to replace in quarantine" (fun fleet ->
         task {
             let! leader = fleet.Leader()
-            let! _ = leader.Put("large", large ())
+            let! _ = leader.Put("large", largeValue ())
             do! leader.Run $"""backup create {fleet.Path "backups"}""" |> succeeds
             let! _ = leader.Put("key", "the-last-copy")
             let! next = fleet.Follower leader
-            thin leader
+            blockLargeFrames leader
             do! leader.Run $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
             let read = $"""kv get large --keys-only --session {fleet.Path "session"}"""
             do! leader.Run read |> succeeds
-            do! says next read "has not been replicated"
+            do! waitForOutput next read "has not been replicated"
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
-            do! says next "site surplus --table default" "the-last-copy"
+            do! waitForOutput next "site surplus --table default" "the-last-copy"
         })
 
 let private deposed =
@@ -188,37 +189,37 @@ let private deposed =
             let! leader = fleet.Leader()
             let! third = fleet.Follower(leader, named "third")
             let! next = fleet.Follower leader
-            do! knows next "third"
+            do! waitForReachable next "third"
             leader.Link.Close()
             do! leader.Run "table create own" |> succeeds
             do! leader.Stop()
             do! next.Run "site promote --force --yes" |> succeeds
             do! next.Run "table create later" |> succeeds
             do! next.Run "kv put key whole --table later" |> succeeds
-            do! has third "later" "key" "whole"
+            do! waitForValue third "later" "key" "whole"
             do! next.Stop()
 
             leader.Launch()
-            do! says leader "site promote --force --dry-run" "later leader site; the promotion is refused if"
+            do! waitForOutput leader "site promote --force --dry-run" "later leader site; the promotion is refused if"
             let! refused = leader.Run "site promote --force --yes"
             Expect.stringContains refused.Errors "promote third instead" "the refusal"
             do! leader.Run "site promote --force --yes --skip-sites third" |> succeeds
-            do! says third "table list" "own"
+            do! waitForOutput third "table list" "own"
         })
 
 let private moved =
-    drill "sites find a promoted site at a new address" (fun fleet ->
+    onRealNodes "sites find a promoted site at a new address" (fun fleet ->
         task {
             let! first = fleet.Leader()
             let! next = fleet.Follower first
             do! next.Run "site promote" |> succeeds
             let! _ = first.Put("key", "forwarded")
             do! next.Stop()
-            let elsewhere = fleet.Site("follower", 1, [ "--replication.leader-address"; first.AddressForSites ]).Head
+            let elsewhere = fleet.Site("follower", 1, [ "--replication.leader-address"; first.ReplicationAddress ]).Head
             System.IO.Directory.Move(next.Data, elsewhere.Data)
             do! elsewhere.Start()
             let! revision = elsewhere.Put("key", "moved")
-            do! first.Reaches revision
+            do! first.WaitForRevision revision
         })
 
 let private missed =
@@ -227,7 +228,7 @@ let private missed =
             let! first = fleet.Leader()
             let! second = fleet.Follower(first, named "second")
             let! absent = fleet.Follower first
-            do! knows absent "second"
+            do! waitForReachable absent "second"
             do! absent.Stop()
             do! second.Run "site promote" |> succeeds
             do! first.Run "site promote --force --yes" |> succeeds
@@ -240,7 +241,7 @@ let private missed =
 
             for node in [ second; first ] do
                 do! node.Start()
-                do! has node "default" "key" "forced"
+                do! waitForValue node "default" "key" "forced"
         })
 
 let private living =
@@ -263,9 +264,9 @@ let private unconfirmed =
             let promoting = next.Run "site promote --force --yes"
             do! fleet.StopAt("of the catalogue", leader, fun () -> promoting)
             let! outcome = promoting
-            Expect.stringContains outcome.Errors $"{leader.AddressForSites} has not confirmed" "the warning"
+            Expect.stringContains outcome.Errors $"{leader.ReplicationAddress} has not confirmed" "the warning"
             let! repeated = next.Run "site promote --force --yes"
-            Expect.stringContains repeated.Errors $"{leader.AddressForSites} has not confirmed" "the warning of a second run"
+            Expect.stringContains repeated.Errors $"{leader.ReplicationAddress} has not confirmed" "the warning of a second run"
             do! leader.Start()
             let! last = next.Run "site promote --force --yes"
             Expect.isFalse (last.Errors.Contains "has not confirmed") last.Errors
@@ -285,7 +286,7 @@ let private unfinished =
             let! next = fleet.Follower(leader, named "next")
             leader.DelayCommits("default", System.TimeSpan.FromSeconds 4.)
             let promoting = next.Run "site promote"
-            do! fleet.Logs "Leader after PullCatalogue"
+            do! fleet.WaitForLog "Leader after PullCatalogue"
             let commands = [ "limit set site-tables former other --yes"; "site forget former --force --yes" ]
 
             for command in $"backup restore {backups} --tables default --as copy --token={token}" :: commands do

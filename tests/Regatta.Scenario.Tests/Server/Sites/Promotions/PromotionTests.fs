@@ -11,12 +11,12 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private site (node: Node) = Site.SiteClient node.V1
-let private promote node force = (site node).PromoteAsync(PromoteRequest(Force = force), patiently ()).ResponseAsync
+let private promote node force = (site node).PromoteAsync(PromoteRequest(Force = force), withTestTimeout ()).ResponseAsync
 
 let private put (node: Node) (table: string, key: string, value: string) =
     task {
         let! reply =
-            KV.KVClient(node.V1).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = bytes value), patiently ())
+            KV.KVClient(node.V1).PutAsync(PutRequest(Table = bytes table, Key = bytes key, Value = bytes value), withTestTimeout ())
 
         return reply.Header.Revision
     }
@@ -25,12 +25,12 @@ let private put (node: Node) (table: string, key: string, value: string) =
 let private read (node: Node) (table: string) (key: string) (revision: uint64) =
     task {
         let! reply =
-            KV.KVClient(node.V1).RangeAsync(RangeRequest(Table = bytes table, Key = bytes key, MinRevision = revision), patiently ())
+            KV.KVClient(node.V1).RangeAsync(RangeRequest(Table = bytes table, Key = bytes key, MinRevision = revision), withTestTimeout ())
 
         return reply.Kvs |> Seq.tryHead |> Option.map _.Value.ToStringUtf8()
     }
 
-let private leads node =
+let private isLeaderSite node =
     task {
         let! reply = (site node).FollowingAsync(FollowingRequest())
         return not reply.IsFollower
@@ -77,7 +77,7 @@ let private sites (name: string) (body: Node -> Node -> Node -> Task<unit>) =
         })
 
 /// Lets all sites lead once. Then each knows the others' addresses, which it otherwise learns within some seconds.
-let private acquaint (leader: Node) (followers: Node list) =
+let private exchangeAddresses (leader: Node) (followers: Node list) =
     task {
         for site in followers @ [ leader ] do
             let! _ = promote site false
@@ -85,37 +85,39 @@ let private acquaint (leader: Node) (followers: Node list) =
     }
 
 /// Puts one key after the other through a node, until it is told to end. A global read at another site must see each. Returns the keys.
-let private writing (node: Node) (elsewhere: Node) (name: string) (ending: CancellationToken) =
+let private writeUntilCancelled (node: Node) (otherNode: Node) (name: string) (cancellation: CancellationToken) =
     task {
         let mutable keys = []
         let mutable number = 0
 
-        while not ending.IsCancellationRequested do
+        while not cancellation.IsCancellationRequested do
             number <- number + 1
             let! _ = put node ("default", $"{name}{number}", "v")
             let key = bytes $"{name}{number}"
 
-            let! seen =
-                KV.KVClient(elsewhere.V1).RangeAsync(RangeRequest(Table = bytes "default", Key = key, Consistency = Consistency.Global))
+            let! globalRead =
+                KV.KVClient(otherNode.V1).RangeAsync(RangeRequest(Table = bytes "default", Key = key, Consistency = Consistency.Global))
 
-            Expect.equal seen.Kvs.Count 1 $"a global read sees {name}{number}"
+            Expect.equal globalRead.Kvs.Count 1 $"a global read sees {name}{number}"
             keys <- $"{name}{number}" :: keys
 
         return keys
     }
 
 let private planned =
-    [ sites "without an error for a client at any site, and without losing a write" (fun former first second ->
+    [ sites "without an error for a client at any site, and without losing a write" (fun formerLeader first second ->
           task {
-              let all = [ former; first; second ]
-              use ending = new CancellationTokenSource()
-              let writers = all |> List.mapi (fun index node -> writing node all[(index + 1) % 3] $"site{index}-" ending.Token)
+              let all = [ formerLeader; first; second ]
+              use cancellation = new CancellationTokenSource()
 
-              for next in [ first; second; former ] do
+              let writers =
+                  all |> List.mapi (fun index node -> writeUntilCancelled node all[(index + 1) % 3] $"site{index}-" cancellation.Token)
+
+              for next in [ first; second; formerLeader ] do
                   let! reply = promote next false
                   let table = Seq.exactlyOne reply.Tables
                   Expect.equal table.Revision table.FormerLeaderRevision "it has everything"
-                  let! leading = all |> List.map leads |> Task.WhenAll
+                  let! leading = all |> List.map isLeaderSite |> Task.WhenAll
                   Expect.equal (Array.filter id leading).Length 1 "one leader site"
                   let! revision = put next ("default", "led", "by the next")
 
@@ -123,33 +125,33 @@ let private planned =
                       let! value = read node "default" "led" revision
                       Expect.equal value (Some "by the next") "every site follows the new one"
 
-              ending.Cancel()
+              cancellation.Cancel()
               let! keys = Task.WhenAll writers
               do! converge all
               let everything = RangeRequest(Table = bytes "default", Key = bytes "\000", RangeEnd = bytes "\000", KeysOnly = true)
-              let! found = KV.KVClient(former.V1).RangeAsync everything
-              let found = set [ for pair in found.Kvs -> pair.Key.ToStringUtf8() ]
+              let! response = KV.KVClient(formerLeader.V1).RangeAsync everything
+              let storedKeys = set [ for pair in response.Kvs -> pair.Key.ToStringUtf8() ]
 
               for written in keys do
                   Expect.isNonEmpty written "each site has written"
-                  Expect.isEmpty (List.filter (found.Contains >> not) written) "writes that were acknowledged and are missing"
+                  Expect.isEmpty (List.filter (storedKeys.Contains >> not) written) "writes that were acknowledged and are missing"
 
-              let! given = all |> List.map surplus |> Task.WhenAll
-              Expect.all given List.isEmpty "no site has given up a write"
+              let! surplusWrites = all |> List.map surplus |> Task.WhenAll
+              Expect.all surplusWrites List.isEmpty "no site has given up a write"
           })
 
-      sites "and the new leader site creates and deletes tables, which the others get" (fun former next _ ->
+      sites "and the new leader site creates and deletes tables, which the others get" (fun formerLeader next _ ->
           task {
               let! _ = promote next false
               do! next.Run "table create young" |> succeeds
               let! revision = put next ("young", "k", "v")
-              do! eventually "the table has arrived" ((=) StatusCode.OK) (fun () -> statusOf (read former "young" "k" 0UL))
-              let! value = read former "young" "k" revision
+              do! eventually "the table has arrived" ((=) StatusCode.OK) (fun () -> statusOf (read formerLeader "young" "k" 0UL))
+              let! value = read formerLeader "young" "k" revision
               Expect.equal value (Some "v") "a new table"
-              do! former.Run "table create forwarded" |> succeeds
+              do! formerLeader.Run "table create forwarded" |> succeeds
               do! read next "forwarded" "k" 0UL |> expectStatus StatusCode.OK "the former leader site forwards the call"
               let! _ = Tables.TablesClient(next.V1).DeleteAsync(DeleteTableRequest(Name = "young"))
-              do! eventually "the table is gone" ((=) StatusCode.NotFound) (fun () -> statusOf (read former "young" "k" 0UL))
+              do! eventually "the table is gone" ((=) StatusCode.NotFound) (fun () -> statusOf (read formerLeader "young" "k" 0UL))
           })
 
       simulated "and a table that was just created is found before the new leader site has opened it" (fun fleet ->
@@ -159,18 +161,18 @@ let private planned =
 
               // Each site takes a random time to open a table.
               for round in 1..20 do
-                  let former, next = if round % 2 = 1 then first, second else second, first
+                  let formerLeader, next = if round % 2 = 1 then first, second else second, first
                   let table = $"young{round}"
-                  let! _ = Tables.TablesClient(former.V1).CreateAsync(CreateTableRequest(Name = table), patiently ())
+                  let! _ = Tables.TablesClient(formerLeader.V1).CreateAsync(CreateTableRequest(Name = table), withTestTimeout ())
                   let promoting = promote next false
                   let mutable isLeader = false
 
                   while not (isLeader || promoting.IsCompleted) do
-                      let! answer = leads next
+                      let! answer = isLeaderSite next
                       isLeader <- answer
 
                   let range = RangeRequest(Table = bytes table, Key = bytes "k", Linearizable = true)
-                  let reading = KV.KVClient(next.V1).RangeAsync(range, patiently ()).ResponseAsync
+                  let reading = KV.KVClient(next.V1).RangeAsync(range, withTestTimeout ()).ResponseAsync
                   let! statuses = Task.WhenAll [ statusOf promoting; statusOf reading; statusOf (put next (table, "k", "v")) ]
                   Expect.allEqual statuses StatusCode.OK $"the promotion, a read and a write of {table}"
           })
@@ -182,7 +184,7 @@ let private planned =
               let! status = fullStatusOf (promote next false)
               Expect.equal status.StatusCode StatusCode.FailedPrecondition "the leader site was not asked"
               Expect.stringContains status.Detail "--force" "what to do if it is lost"
-              let! leading = Task.WhenAll [ leads leader; leads next ]
+              let! leading = Task.WhenAll [ isLeaderSite leader; isLeaderSite next ]
               Expect.equal leading [| true; false |] "as before"
           })
 
@@ -197,7 +199,7 @@ let private planned =
                   Expect.stringContains status.Detail "replication.address" "what to set"
           })
 
-      drill "is possible without advertise-address at a site that listens on all interfaces" (fun fleet ->
+      onRealNodes "is possible without advertise-address at a site that listens on all interfaces" (fun fleet ->
           task {
               use ports = Ports.Take()
               let! leader = fleet.Leader [ "--replication.address"; $"http://0.0.0.0:{ports.Base}"; "--insecure" ]
@@ -217,23 +219,23 @@ let private planned =
           task {
               let! reply = promote leader false
               Expect.isEmpty reply.Tables "nothing has changed"
-              let! leads = leads leader
-              Expect.isTrue leads "as before"
+              let! isLeaderSite = isLeaderSite leader
+              Expect.isTrue isLeaderSite "as before"
           }) ]
 
 let private forced =
-    [ sites "gives up what the new leader site lacks, and keeps it readable where it was" (fun former next other ->
+    [ sites "gives up what the new leader site lacks, and keeps it readable where it was" (fun formerLeader next other ->
           task {
-              do! acquaint former [ next; other ]
-              let! both = put former ("default", "both", "v")
+              do! exchangeAddresses formerLeader [ next; other ]
+              let! both = put formerLeader ("default", "both", "v")
               let! _ = read next "default" "both" both
               do! next.Stop()
-              let! ahead = put former ("default", "ahead", "v")
+              let! ahead = put formerLeader ("default", "ahead", "v")
               let! _ = read other "default" "ahead" ahead
-              former.Link.Close()
-              let! _ = put former ("default", "alone", "v")
-              do! former.Run "table create also-alone" |> succeeds
-              let! _ = put former ("also-alone", "k", "v")
+              formerLeader.Link.Close()
+              let! _ = put formerLeader ("default", "alone", "v")
+              do! formerLeader.Run "table create also-alone" |> succeeds
+              let! _ = put formerLeader ("also-alone", "k", "v")
               other.Link.Close()
               do! next.Start()
               let! reply = promote next true
@@ -242,9 +244,9 @@ let private forced =
               Expect.equal (table.Name, table.Revision) ("default", both) "what it has"
               let! _ = put next ("default", "after", "v")
               // The former leader site hears of it without being asked.
-              do! eventually "it follows" not (fun () -> leads former)
-              former.Reconnect()
-              let all = [ former; next; other ]
+              do! eventually "it follows" not (fun () -> isLeaderSite formerLeader)
+              formerLeader.Reconnect()
+              let all = [ formerLeader; next; other ]
               do! converge all
 
               for node in all do
@@ -260,44 +262,44 @@ let private forced =
                   until "three sites have the shared revision" (fun () ->
                       task {
                           let! reply = sitesWith both
-                          return [ for one in reply.Sites -> one.Presence ] = List.replicate 3 RevisionAtSite.Types.Presence.Present
+                          return [ for report in reply.Sites -> report.Presence ] = List.replicate 3 RevisionAtSite.Types.Presence.Present
                       })
 
               let! status = fullStatusOf (sitesWith (ahead + 1UL))
               Expect.stringContains status.Detail "discarded" "no site is said to have a lost revision"
 
               // The former states are moved after they were replaced.
-              let listed () = Task.WhenAll(List.map surplus all)
-              do! eventually "four writes are listed" (fun given -> Array.sumBy List.length given >= 4) listed
-              let! given = listed ()
+              let listSurplus () = Task.WhenAll(List.map surplus all)
+              do! eventually "four writes are listed" (fun surplusWrites -> Array.sumBy List.length surplusWrites >= 4) listSurplus
+              let! surplusWrites = listSurplus ()
 
               Expect.sequenceEqual
-                  given
+                  surplusWrites
                   [ [ "also-alone", 2UL, "k"; "default", ahead, "ahead"; "default", ahead + 1UL, "alone" ]
                     []
                     [ "default", ahead, "ahead" ] ]
                   "what each site has given up"
           })
 
-      sites "is found out by a former leader site that was down, before it serves" (fun former next _ ->
+      sites "is found out by a former leader site that was down, before it serves" (fun formerLeader next _ ->
           task {
-              do! acquaint former [ next ]
-              do! former.Stop()
+              do! exchangeAddresses formerLeader [ next ]
+              do! formerLeader.Stop()
               let! _ = promote next true
               let! revision = put next ("default", "k", "v")
-              former.Launch()
-              do! eventually "it serves" ((=) StatusCode.OK) (fun () -> statusOf (leads former))
-              let! leads = leads former
-              Expect.isFalse leads "it follows from the start"
-              let! value = read former "default" "k" revision
+              formerLeader.Launch()
+              do! eventually "it serves" ((=) StatusCode.OK) (fun () -> statusOf (isLeaderSite formerLeader))
+              let! isLeaderSite = isLeaderSite formerLeader
+              Expect.isFalse isLeaderSite "it follows from the start"
+              let! value = read formerLeader "default" "k" revision
               Expect.equal value (Some "v") "the new leader site's write"
           })
 
       simulated "lets a node stop just after its catalogue has reached the new epoch" (fun fleet ->
           task {
-              let! former = fleet.Leader()
-              let! next = fleet.Follower former
-              do! former.Stop()
+              let! formerLeader = fleet.Leader()
+              let! next = fleet.Follower formerLeader
+              do! formerLeader.Stop()
               do! fleet.StopAt("Site role is Leader after Promote", next, (fun () -> promote next true))
               Expect.equal next.ExitCode (Some 0) "the exit code"
           }) ]

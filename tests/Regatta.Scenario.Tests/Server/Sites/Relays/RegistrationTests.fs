@@ -18,7 +18,7 @@ let private claim (ca: Authority) (home: Node) (names: string list) (address: st
     task {
         use stolen = ca.Dial("edge", home.Ports.Replication)
         let metadata, headers = Metadata.MetadataClient stolen.Current.Invoker, Grpc.Core.Metadata()
-        let! tables = metadata.GetAsync(MetadataRequest(), patiently ())
+        let! tables = metadata.GetAsync(MetadataRequest(), withTestTimeout ())
         headers.Add("regatta-sites-bin", Text.Encoding.UTF8.GetBytes(String.Join('\000', names) + "\n"))
         let node = SiteNode(Site = CommandMessages.Id(Guid.NewGuid()), NodeId = 1UL, SiteName = names.Head, Address = address)
         let! _ = metadata.MeetAsync(sign (Meeting(HistoryId = tables.HistoryId, Node = node)), headers)
@@ -36,18 +36,18 @@ let private planted =
             let! ca, home, standby, edge = threeSites fleet "edge" forward
 
             for sign in [ id; signedBy ca "edge" ] do
-                do! claim ca home [ "edge"; "asia" ] edge.AddressForSites sign
+                do! claim ca home [ "edge"; "asia" ] edge.ReplicationAddress sign
 
-            do! ca.Root home "access grant group:asia * follow,forward,promote" |> succeeds
-            do! untilPrints "asia" (fun () -> ca.Root standby "access list")
-            let! witnesses = ca.Root home "site witnesses home,standby,edge --yes"
+            do! ca.RunAsRoot home "access grant group:asia * follow,forward,promote" |> succeeds
+            do! untilPrints "asia" (fun () -> ca.RunAsRoot standby "access list")
+            let! witnesses = ca.RunAsRoot home "site witnesses home,standby,edge --yes"
             Expect.isMatch witnesses.Errors "edge.*promote" "the relay as a witness"
             do! standby.Stop()
-            do! ca.Root home "kv put tea newest --wait-for edge" |> succeeds
+            do! ca.RunAsRoot home "kv put tea newest --wait-for edge" |> succeeds
             do! home.Stop()
             do! standby.Start()
-            do! ca.Root standby "site promote --force --yes" |> succeeds
-            let! tea = ca.Root standby "kv get tea" |> output
+            do! ca.RunAsRoot standby "site promote --force --yes" |> succeeds
+            let! tea = ca.RunAsRoot standby "kv get tea" |> output
             Expect.equal tea "3" "the value"
         })
 
@@ -59,36 +59,41 @@ let private inherited =
             let current = home.Program
             home.Program <- UpgradeTests.olderBuild ()
             do! home.Start()
-            do! runAll (ca.Root home) ([ "access grant root * admin"; "access grant home * follow,forward,promote" ] @ forward)
+            do! runAll (ca.RunAsRoot home) ([ "access grant root * admin"; "access grant home * follow,forward,promote" ] @ forward)
             let! standby = fleet.Follower(home, named "standby" @ ca.Tls "standby")
             do! claim ca home [ "planted"; "asia" ] "https://127.0.0.1:2" id
 
             for site in [ "planted"; "standby" ] do
-                do! untilPrints site (fun () -> ca.Root home "site list")
+                do! untilPrints site (fun () -> ca.RunAsRoot home "site list")
 
             do! home.Stop()
             home.Program <- current
             do! home.Start()
-            do! runAll (ca.Root home) [ for who in [ "group:asia"; "standby" ] -> $"access grant {who} * follow,forward,promote" ]
-            let! sites = ca.Root home "site list" |> output
+
+            do!
+                runAll
+                    (ca.RunAsRoot home)
+                    [ for identity in [ "group:asia"; "standby" ] -> $"access grant {identity} * follow,forward,promote" ]
+
+            let! sites = ca.RunAsRoot home "site list" |> output
             Expect.isNotMatch sites "planted" "the sites"
-            do! eventually "the real standby is promoted" (fun run -> run.Code = 0) (fun () -> ca.Root standby "site promote --yes")
+            do! eventually "the real standby is promoted" (fun run -> run.Code = 0) (fun () -> ca.RunAsRoot standby "site promote --yes")
         })
 
 let private proven =
     simulated "a relayed registration has its name only with the node's signature, and otherwise ends with the relay" (fun fleet ->
         task {
             let! ca, home, standby, edge = threeSites fleet "edge" forward
-            let unreachable = [ "--replication.connect-to"; $"{Uri(home.AddressForSites).Authority}=127.0.0.1:1" ]
+            let unreachable = [ "--replication.connect-to"; $"{Uri(home.ReplicationAddress).Authority}=127.0.0.1:1" ]
             let! _ = fleet.Follower(edge, named "shop" @ ca.Tls "shop" @ unreachable)
             let moved (message: Meeting) = Meeting(message, Node = SiteNode(message.Node, Address = "https://127.0.0.1:3"))
             do! claim ca home [ "thief" ] "https://127.0.0.1:2" (signedBy ca "thief" >> moved)
 
             for site in [ "site shop"; "site 127.0.0.1:3" ] do
-                do! untilPrints site (fun () -> ca.Root standby "site promote --force --dry-run")
+                do! untilPrints site (fun () -> ca.RunAsRoot standby "site promote --force --dry-run")
 
-            do! ca.Root home "site forget edge --force --yes" |> succeeds
-            let! sites = ca.Root home "site list" |> output
+            do! ca.RunAsRoot home "site forget edge --force --yes" |> succeeds
+            let! sites = ca.RunAsRoot home "site list" |> output
             Expect.equal (sites.Contains "shop", sites.Contains "thief") (true, false) sites
         })
 
@@ -100,7 +105,7 @@ let private invented =
             for n in 1..80 do
                 do! claim ca home ($"ghost-{n}" :: List.replicate 900 "g") "" id
 
-            let! sites = ca.Root home "site list -o simple" |> output
+            let! sites = ca.RunAsRoot home "site list -o simple" |> output
             Expect.equal (sites.Contains "ghost-50", sites.Contains "ghost-80") (true, false) "listed sites"
         })
 
@@ -110,11 +115,11 @@ let private quota =
             SiteNodeRecord(1, site, id, "shop-1000", "https://n1.shop-1000.example.org:8444", "n1", [| "shop-1000" |], ClaimedBy = relay)
 
         let admitted (sites: int) (nodes: int64) relay =
-            let listed =
+            let listing =
                 [ for site in List.init sites (fun _ -> Guid.NewGuid()) do
                       for id in 1L .. nodes -> node "relay" site id ]
 
-            let quota, unfinished = RegistrationQuota(fun () -> ImmutableArray.CreateRange listed), TaskCompletionSource()
+            let quota, unfinished = NodeRegistrationQuota(fun () -> ImmutableArray.CreateRange listing), TaskCompletionSource()
             let writes = List.init 10 (fun _ -> quota.WriteAsync(node relay (Guid.NewGuid()) 1L, fun () -> unfinished.Task))
             writes |> List.filter (_.IsCompleted >> not) |> List.length
 

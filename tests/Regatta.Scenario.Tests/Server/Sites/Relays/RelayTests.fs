@@ -16,30 +16,30 @@ let private faults =
         task {
             let uplink = fleet.Link()
             let! home = fleet.Leader()
-            let! east = below fleet "east" [ home ] (by uplink home)
-            let! west = below fleet "west" [ home ] []
-            let! city = below fleet "city" [ east; west ] (blindTo [ home ])
-            let! shop = below fleet "shop" [ city ] (blindTo [ home ])
+            let! east = startFollowerOf fleet "east" [ home ] (viaLink uplink home)
+            let! west = startFollowerOf fleet "west" [ home ] []
+            let! city = startFollowerOf fleet "city" [ east; west ] (withoutRouteTo [ home ])
+            let! shop = startFollowerOf fleet "shop" [ city ] (withoutRouteTo [ home ])
 
             let survives (name: string) (fault: unit -> unit) =
                 task {
-                    do! follows east city
-                    do! spreads home [ shop ]
+                    do! waitForUpstream east city
+                    do! writeAndReplicate home [ shop ]
                     let elapsed = stopwatch ()
                     fault ()
-                    do! spreads home [ shop ]
+                    do! writeAndReplicate home [ shop ]
                     eprintfn $"relay {name}: changes arrive again after {elapsed ()}"
-                    do! follows west city
+                    do! waitForUpstream west city
                 }
 
             do!
-                observing home shop (fun () ->
+                observeDuring home shop (fun () ->
                     task {
                         do! survives "cut off" uplink.Close
-                        uplink.LeadTo(Some home.Ports.Replication)
+                        uplink.ForwardTo(Some home.Ports.Replication)
                         do! survives "stalled" (fun () -> east.Link.Delay(TimeSpan.FromHours 1.))
                         east.Link.Delay TimeSpan.Zero
-                        east.Link.Break()
+                        east.Link.ResetConnections()
                         do! survives "gone" east.Link.Close
                     })
         })
@@ -50,39 +50,39 @@ let private behind =
             let uplink = fleet.Link()
             let direct = fleet.Link()
             let! home = fleet.Leader()
-            let! relay = below fleet "relay" [ home ] (by uplink home)
-            let! shop = below fleet "shop" [ home ] (by direct home)
+            let! relay = startFollowerOf fleet "relay" [ home ] (viaLink uplink home)
+            let! shop = startFollowerOf fleet "shop" [ home ] (viaLink direct home)
             let! first = home.Put("key", "earlier")
-            do! relay.Reaches first
+            do! relay.WaitForRevision first
             uplink.Close()
             let! second = home.Put("key", "later")
-            do! shop.Reaches second
+            do! shop.WaitForRevision second
             do! shop.Stop()
             direct.Close()
             do! shop.Start(upstreams [ relay ])
-            do! waitsBecause "the relay 'relay' has an older copy of table 'default' than this site" shop
-            let! added = below fleet "added" [ relay ] (blindTo [ home ])
+            do! waitForInterruption "the relay 'relay' has an older copy of table 'default' than this site" shop
+            let! added = startFollowerOf fleet "added" [ relay ] (withoutRouteTo [ home ])
             let! values = Task.WhenAll [| for site in [ shop; added ] -> site.Run "kv get key" |> output |]
             Expect.equal values [| "later"; "earlier" |] "the values"
             let! bounded = added.Run "kv get key --max-staleness 1ms --timeout 1s"
             Expect.notEqual bounded.Code 0 "a relay makes no watermark of its own"
-            uplink.LeadTo(Some home.Ports.Replication)
-            do! spreads home [ shop; added ]
+            uplink.ForwardTo(Some home.Ports.Replication)
+            do! writeAndReplicate home [ shop; added ]
         })
 
 let private cycle =
     simulated "sites that name each other refuse the cycle, and say so in status and readiness" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            let! east = below fleet "east" [ home ] []
-            let! west = below fleet "west" [ east ] []
-            do! follows east west
+            let! east = startFollowerOf fleet "east" [ home ] []
+            let! west = startFollowerOf fleet "west" [ east ] []
+            do! waitForUpstream east west
             do! east.Stop()
             home.Link.Close()
             do! east.Start(upstreams [ west; home ])
-            do! says "'east' follows 'west' follows 'east'" east.Run "status --all"
+            do! waitForOutput "'east' follows 'west' follows 'east'" east.Run "status --all"
             home.Reconnect()
-            do! spreads home [ east; west ]
+            do! writeAndReplicate home [ east; west ]
             do! east.Stop()
             do! west.Stop()
             home.Link.Close()
@@ -110,15 +110,15 @@ let private fenced =
             let! home = fleet.Leader()
             let relay = fleet.Site("follower", 3, [ "--site-name"; "relay" ] @ upstreams [ home ])
             let! _ = Task.WhenAll [| for node in relay -> node.Start() |]
-            let! shop = below fleet "shop" relay (blindTo [ home ])
+            let! shop = startFollowerOf fleet "shop" relay (withoutRouteTo [ home ])
             // Registered before the copy, so that the catalogues stay equal.
-            do! knows relay.Head [ "shop" ]
+            do! waitForAddresses relay.Head [ "shop" ]
             let! _ = home.Put("key", "copied")
             do! home.Stop()
             let restore = home.CopyDisk()
             do! home.Start()
-            let! lost = home.Put("key", "lost")
-            do! shop.Reaches lost
+            let! lostRevision = home.Put("key", "lost")
+            do! shop.WaitForRevision lostRevision
             do! home.Stop()
             restore ()
             do! home.StartUnawareOf(shop :: relay)
@@ -130,7 +130,7 @@ let private fenced =
                 do!
                     until "the node refuses the table" (fun () ->
                         task {
-                            use call = Replication.Log.LogClient(port.Current.Invoker).Replicate(request, patiently ())
+                            use call = Replication.Log.LogClient(port.Current.Invoker).Replicate(request, withTestTimeout ())
 
                             try
                                 let! _ = call.ResponseStream.MoveNext CancellationToken.None
@@ -140,79 +140,79 @@ let private fenced =
                         })
 
             do! relay.Head.Run "table adopt --yes default" |> succeeds
-            do! waitsBecause "differ from this site's" shop
+            do! waitForInterruption "differ from this site's" shop
             do! shop.Run "table adopt --yes default" |> succeeds
-            do! says "copied" shop.Run "kv get key"
+            do! waitForOutput "copied" shop.Run "kv get key"
         })
 
 let private planned =
     simulated "the tree keeps its shape through planned promotions of a leaf and a relay, and a watch misses nothing" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            let! relay = below fleet "relay" [ home ] []
-            let! leaf = below fleet "leaf" [ relay ] []
-            let! shop = below fleet "shop" [ relay ] (blindTo [ home; leaf ])
-            do! knows leaf [ "shop" ]
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! leaf = startFollowerOf fleet "leaf" [ relay ] []
+            let! shop = startFollowerOf fleet "shop" [ relay ] (withoutRouteTo [ home; leaf ])
+            do! waitForAddresses leaf [ "shop" ]
 
             do!
-                observing shop shop (fun () ->
+                observeDuring shop shop (fun () ->
                     task {
                         for next in [ leaf; relay; home ] do
                             do! next.Run "site promote" |> succeeds
-                            do! spreads next [ home; relay; leaf; shop ]
+                            do! writeAndReplicate next [ home; relay; leaf; shop ]
                     })
 
-            do! follows relay leaf
+            do! waitForUpstream relay leaf
         })
 
-let private forced (promoted: string) =
+let private forcedPromotionTest (promoted: string) =
     simulated $"after a forced promotion of the {promoted}, a branch that was cut off gives up its surplus through its relay" (fun fleet ->
         task {
             let uplink = fleet.Link()
             let! home = fleet.Leader()
-            let! relay = below fleet "relay" [ home ] (by uplink home)
-            let! leaf = below fleet "leaf" [ relay ] (blindTo [ home ])
-            let! far = below fleet "far" [ home ] []
-            let! shop = below fleet "shop" [ far ] (blindTo [ home; relay; leaf ])
-            do! knows relay [ "leaf"; "far"; "shop" ]
-            do! knows leaf [ "far"; "shop" ]
-            do! knows far [ "relay"; "leaf" ]
-            let! kept = home.Put("key", "kept")
-            do! leaf.Reaches kept
+            let! relay = startFollowerOf fleet "relay" [ home ] (viaLink uplink home)
+            let! leaf = startFollowerOf fleet "leaf" [ relay ] (withoutRouteTo [ home ])
+            let! remoteSite = startFollowerOf fleet "far" [ home ] []
+            let! shop = startFollowerOf fleet "shop" [ remoteSite ] (withoutRouteTo [ home; relay; leaf ])
+            do! waitForAddresses relay [ "leaf"; "far"; "shop" ]
+            do! waitForAddresses leaf [ "far"; "shop" ]
+            do! waitForAddresses remoteSite [ "relay"; "leaf" ]
+            let! keptRevision = home.Put("key", "kept")
+            do! leaf.WaitForRevision keptRevision
             uplink.Close()
 
             for line in [ "table create one"; "table create two"; "table create three"; "kv put key surplus" ] do
                 do! home.Run line |> succeeds
 
-            do! says "surplus" shop.Run "kv get key"
+            do! waitForOutput "surplus" shop.Run "kv get key"
             do! home.Stop()
-            far.Link.Close()
+            remoteSite.Link.Close()
             shop.Link.Close()
             let next = if promoted = "leaf" then leaf else relay
             do! next.Run "site promote --force --yes" |> succeeds
-            far.Reconnect()
+            remoteSite.Reconnect()
             home.Launch()
-            do! spreads next [ home; relay; leaf; far; shop ]
+            do! writeAndReplicate next [ home; relay; leaf; remoteSite; shop ]
             let! value = shop.Run "kv get key" |> output
             Expect.equal value "kept" "the value below the relay"
-            do! says "surplus" shop.Run "site surplus"
-            do! says "not found" shop.Run "export --consistency site -t three"
-            do! spreads shop [ next ]
+            do! waitForOutput "surplus" shop.Run "site surplus"
+            do! waitForOutput "not found" shop.Run "export --consistency site -t three"
+            do! writeAndReplicate shop [ next ]
         })
 
 let private restarted =
     simulated "a site that restarts while its only relay is down finds the leader site, and later returns" (fun fleet ->
         task {
             let! home = fleet.Leader(named "home")
-            let! relay = below fleet "relay" [ home ] []
-            let! shop = below fleet "shop" [ relay ] []
-            do! knows shop [ "home"; "relay" ]
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! shop = startFollowerOf fleet "shop" [ relay ] []
+            do! waitForAddresses shop [ "home"; "relay" ]
             do! shop.Stop()
             do! relay.Stop()
             do! shop.Start(upstreams [ relay ])
-            do! spreads home [ shop ]
+            do! writeAndReplicate home [ shop ]
             do! relay.Start(upstreams [ home ])
-            do! follows relay shop
+            do! waitForUpstream relay shop
         })
 
 let private superseded =
@@ -220,35 +220,45 @@ let private superseded =
         task {
             let uplink, across = fleet.Link(), fleet.Link()
             let! home = fleet.Leader(named "home")
-            let! next = below fleet "next" [ home ] (by uplink home)
-            let! relay = below fleet "relay" [ home ] (by across next)
-            let! shop = below fleet "shop" [ relay ] []
-            do! knows next [ "home"; "relay"; "shop" ]
-            do! knows shop [ "next"; "relay" ]
-            do! spreads home [ next; shop ]
+            let! next = startFollowerOf fleet "next" [ home ] (viaLink uplink home)
+            let! relay = startFollowerOf fleet "relay" [ home ] (viaLink across next)
+            let! shop = startFollowerOf fleet "shop" [ relay ] []
+            do! waitForAddresses next [ "home"; "relay"; "shop" ]
+            do! waitForAddresses shop [ "next"; "relay" ]
+            do! writeAndReplicate home [ next; shop ]
             do! shop.Stop()
             uplink.Close()
             across.Close()
-            do! spreads home [ relay ]
+            do! writeAndReplicate home [ relay ]
             do! home.Stop()
             relay.Link.Close()
             do! next.Run "site promote --force --yes" |> succeeds
             do! shop.Start(upstreams [ relay ])
-            do! spreads next [ shop ]
+            do! writeAndReplicate next [ shop ]
             do! shop.Stop()
             let! missed = next.Put("key", "missed")
             do! next.Stop()
             next.Launch(upstreams [ home ] @ [ "--replication.start-wait"; "10m" ])
-            across.LeadTo(Some next.Ports.Replication)
+            across.ForwardTo(Some next.Ports.Replication)
             relay.Reconnect()
-            do! waitsBecause "whether another site was promoted" relay
+            do! waitForInterruption "whether another site was promoted" relay
             do! shop.Start(upstreams [ relay ])
-            do! shop.Reaches missed
+            do! shop.WaitForRevision missed
             do! sleep 5000.
-            do! follows next shop
+            do! waitForUpstream next shop
         })
 
 let tests =
     testList
         "relays"
-        (List.map Tier.medium [ superseded; faults; restarted; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])
+        (List.map
+            Tier.medium
+            [ superseded
+              faults
+              restarted
+              behind
+              cycle
+              fenced
+              planned
+              forcedPromotionTest "relay"
+              forcedPromotionTest "leaf" ])

@@ -10,31 +10,31 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// The header that asks a relay to pass a call on, in epoch 0.
-let private order (relays: int) = $"{relays}.once.0.{Guid.Empty}.{Guid.Empty}"
+let private relayHeader (relays: int) = $"{relays}.once.0.{Guid.Empty}.{Guid.Empty}"
 
 let private calls =
-    drill "writes, leases and fresh reads pass two relays, and a write whose answer is lost is not sent again" (fun fleet ->
+    onRealNodes "writes, leases and fresh reads pass two relays, and a write whose answer is lost is not sent again" (fun fleet ->
         task {
             let uplink = fleet.Link()
             let! home = fleet.Leader()
-            let! relay = below fleet "relay" [ home ] []
-            let! city = below fleet "city" [ relay; home ] (by uplink home)
-            do! follows relay city
-            let! shop = below fleet "shop" [ city ] (blindTo [ home ])
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! city = startFollowerOf fleet "city" [ relay; home ] (viaLink uplink home)
+            do! waitForUpstream relay city
+            let! shop = startFollowerOf fleet "shop" [ city ] (withoutRouteTo [ home ])
             let! before = shop.Put("key", "first")
 
             // The city's direct link breaks before the answer returns. It has a second route, through its own relay.
             uplink.Delay(TimeSpan.FromSeconds 2.)
             let writing = shop.Run "kv put key once"
-            do! home.Reaches(before + 1L)
+            do! home.WaitForRevision(before + 1L)
             uplink.Close()
             let! unknown = writing
             Expect.stringContains unknown.Errors "may or may not have been" "the outcome"
 
-            let! lease = Etcd.Lease.LeaseClient(shop.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), patiently ())
+            let! lease = Etcd.Lease.LeaseClient(shop.Etcd).LeaseGrantAsync(Etcd.LeaseGrantRequest(TTL = 600L), withTestTimeout ())
             let! after = shop.Put("leased", "1", lease.ID)
             Expect.equal after (before + 2L) "the next revision"
-            do! says $"%x{lease.ID}" shop.Run "lease list"
+            do! waitForOutput $"%x{lease.ID}" shop.Run "lease list"
 
             for index, read in
                 List.indexed [ "get key --consistency global"; "get key --max-staleness 1ms"; "get --all --consistency global" ] do
@@ -44,7 +44,7 @@ let private calls =
 
             use port = dial city.Ports.Replication None
             let circling = Metadata()
-            circling.Add("regatta-relay", order 8)
+            circling.Add("regatta-relay", relayHeader 8)
 
             try
                 let! _ = V1.KV.KVClient(port.Current.Invoker).PutAsync(V1.PutRequest(Table = bytes "default", Key = bytes "a"), circling)
@@ -59,15 +59,15 @@ let private rights =
         (fun fleet ->
             task {
                 let issued = fleet.Certificates "certificates"
-                issued.Found "ca"
+                issued.CreateAuthority "ca"
 
                 let files name hosts =
                     issued.Issue("ca", name, hosts)
                     issued.Files(Some name, "ca")
 
                 let tls name =
-                    let own = files name [ "127.0.0.1" ]
-                    [ "--tls.cert"; own.Certificate; "--tls.key"; own.Key; "--tls.ca"; own.Authorities ]
+                    let nodeFiles = files name [ "127.0.0.1" ]
+                    [ "--tls.cert"; nodeFiles.Certificate; "--tls.key"; nodeFiles.Key; "--tls.ca"; nodeFiles.Authorities ]
 
                 let admin = files "root" []
                 let root (node: Node) line = node.Run $"{line} --cacert {admin.Authorities} --cert {admin.Certificate} --key {admin.Key}"
@@ -83,11 +83,11 @@ let private rights =
                       "limit set site-tables shop default --yes" ] do
                     do! root home line |> succeeds
 
-                let! relay = below fleet "relay" [ home ] (tls "relay")
-                let! shop = below fleet "shop" [ relay ] (tls "shop" @ blindTo [ home ])
+                let! relay = startFollowerOf fleet "relay" [ home ] (tls "relay")
+                let! shop = startFollowerOf fleet "shop" [ relay ] (tls "shop" @ withoutRouteTo [ home ])
                 do! root shop "kv put key value" |> succeeds
-                let! mirror = below fleet "mirror" [ shop; relay ] (tls "mirror" @ blindTo [ home ])
-                do! says "hidden" (root mirror) "kv get -t secret key"
+                let! mirror = startFollowerOf fleet "mirror" [ shop; relay ] (tls "mirror" @ withoutRouteTo [ home ])
+                do! waitForOutput "hidden" (root mirror) "kv get -t secret key"
                 let! refused = root mirror "kv put key value"
                 Expect.stringContains refused.Errors "lacks the right 'forward'" "a site that may only follow"
 
@@ -96,7 +96,7 @@ let private rights =
 
                 let headers (caller: string) =
                     let all = Metadata()
-                    all.Add("regatta-relay", order 0)
+                    all.Add("regatta-relay", relayHeader 0)
                     all.Add("regatta-caller-bin", (bytes caller).ToByteArray())
                     all.Add("regatta-sites-bin", (bytes "relay\n").ToByteArray())
                     all
@@ -106,20 +106,22 @@ let private rights =
                     V1.KV.KVClient(stolen.Current.Invoker).RangeAsync(request, headers caller).ResponseAsync
 
                 do! read "root" "default"
-                let! tables = metadata.GetAsync(Replication.MetadataRequest(), patiently ())
-                let jump = Replication.BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
+                let! tables = metadata.GetAsync(Replication.MetadataRequest(), withTestTimeout ())
 
-                for what, call in
+                let breakRequest =
+                    Replication.BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
+
+                for description, call in
                     [ "another table", read "root" "secret"
                       "a client without rights", read "nobody" "default"
                       "a probe", metadata.ProbeAsync(Replication.ProbeRequest(Table = bytes "secret"), headers "").ResponseAsync :> _ ] do
                     try
                         do! call
-                        failtest $"{what} was allowed"
+                        failtest $"{description} was allowed"
                     with :? RpcException as e ->
-                        Expect.equal e.StatusCode StatusCode.PermissionDenied what
+                        Expect.equal e.StatusCode StatusCode.PermissionDenied description
 
-                let! jumped = statusOf (metadata.BreakAsync(jump, headers "").ResponseAsync)
+                let! jumped = statusOf (metadata.BreakAsync(breakRequest, headers "").ResponseAsync)
                 Expect.equal jumped StatusCode.FailedPrecondition "the relay's right promote"
             })
 
@@ -127,8 +129,8 @@ let private releases =
     simulated "a site starts and aborts a release through a relay of another ring, and follows a restore" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            let! relay = below fleet "relay" [ home ] []
-            let! shop = below fleet "shop" [ relay ] (blindTo [ home ])
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! shop = startFollowerOf fleet "shop" [ relay ] (withoutRouteTo [ home ])
             let plan, backup = fleet.Path "plan.yaml", fleet.Path "backup"
             IO.File.WriteAllText(plan, "rings:\n  - { name: canary, sites: [shop], bake: 1h }\n  - { name: world }\n")
             do! home.Run "table create flags" |> succeeds
@@ -140,16 +142,16 @@ let private releases =
                   "release start flags --yes -m first" ] do
                 do! shop.Run line |> succeeds
 
-            do! says "bad" shop.Run "kv get -t flags limit"
-            do! says "good" relay.Run "kv get -t flags limit"
+            do! waitForOutput "bad" shop.Run "kv get -t flags limit"
+            do! waitForOutput "good" relay.Run "kv get -t flags limit"
             do! shop.Run "release abort flags" |> succeeds
-            do! says "good" shop.Run "kv get -t flags limit"
+            do! waitForOutput "good" shop.Run "kv get -t flags limit"
 
             let! _ = shop.Put("key", "saved")
             do! home.Run $"backup create {backup} --tables default" |> succeeds
             let! _ = shop.Put("key", "later")
             do! home.Run $"backup restore {backup} --tables default --replace --yes" |> succeeds
-            do! says "saved" shop.Run "kv get key"
+            do! waitForOutput "saved" shop.Run "kv get key"
         })
 
 let tests = testList "calls through relays" (List.map Tier.medium [ calls; rights; releases ])

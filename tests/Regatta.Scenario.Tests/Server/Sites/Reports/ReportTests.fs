@@ -21,10 +21,10 @@ let private batchOf (reports: SiteReport list) =
 let private push (node: Node) (reports: SiteReport list) : Task =
     task {
         use port = dial node.Ports.Replication None
-        return! Metadata.MetadataClient(port.Current.Invoker).SendReportsAsync(batchOf reports, patiently ())
+        return! Metadata.MetadataClient(port.Current.Invoker).SendReportsAsync(batchOf reports, withTestTimeout ())
     }
 
-let private expect code (patterns: string list) (running: Task<Outcome>) =
+let private expectOutcome code (patterns: string list) (running: Task<Outcome>) =
     task {
         let! outcome = running
         Expect.equal outcome.Code code (outcome.Output + outcome.Errors)
@@ -34,22 +34,22 @@ let private expect code (patterns: string list) (running: Task<Outcome>) =
             Expect.isMatch (outcome.Output + outcome.Errors) pattern "the output"
     }
 
-let private shows (node: Node) (command: string) (pattern: string) =
+let private waitForOutput (node: Node) (command: string) (pattern: string) =
     eventually $"`{command}` shows {pattern}" (fun outcome -> Regex.IsMatch(outcome.Output, pattern)) (fun () -> node.Run command)
 
 /// Ten relays with their sites. relay-3 and its sites are silent, and edge-7-20 is low on disk space.
 let private tree (size: int) =
     [ for r in 0..9 do
           let age = if r = 3 then 60_000UL else 0UL
-          let relay = SiteReport(healthy $"relay-{r}", AgeMs = age)
+          let relay = SiteReport(healthyReport $"relay-{r}", AgeMs = age)
           relay
 
           for n in 1 .. size / 10 - 1 do
-              let edge = SiteReport(healthy $"edge-{r}-{n}", Upstream = relay.Id, AgeMs = age)
+              let edge = SiteReport(healthyReport $"edge-{r}-{n}", Upstream = relay.Id, AgeMs = age)
               if (r, n) = (7, 20) then edge.Findings.Add(HealthFinding(Kind = HealthFinding.Types.Kind.DiskLow, Message = "low"))
               edge ]
 
-let private many (size: int) =
+let private manySitesTest (size: int) =
     simulated $"status, site list and metrics of {size} sites fit on a screen, with the causes first" (fun fleet ->
         task {
             let! hub = fleet.Leader(named "hub")
@@ -62,11 +62,11 @@ let private many (size: int) =
                 }
 
             let worst = $@"\nrelay-3 +relay for {below} +silent(?s:.*)\nrelay-7 .* ok .*\n  edge-7-20 +follower +unhealthy"
-            do! run "status" |> expect ExitCode.Failed [ "^Unhealthy: 2 problems"; worst; $@"more: {below} unknown, \d+ ok" ]
-            do! run "status --sites edge-1-*" |> expect ExitCode.Ok [ $"^Healthy: {below + 1} sites" ]
-            do! run "status --sites mars" |> expect ExitCode.Failed [ "no known site matches 'mars'" ]
-            do! run "site list" |> expect ExitCode.Ok [ worst; @"\nrelay-9 " ]
-            do! run "site list edge-7-* --problems" |> expect ExitCode.Ok [ @"^SITE.*\nrelay-7 .*\n  edge-7-20 .*\n$" ]
+            do! run "status" |> expectOutcome ExitCode.Failed [ "^Unhealthy: 2 problems"; worst; $@"more: {below} unknown, \d+ ok" ]
+            do! run "status --sites edge-1-*" |> expectOutcome ExitCode.Ok [ $"^Healthy: {below + 1} sites" ]
+            do! run "status --sites mars" |> expectOutcome ExitCode.Failed [ "no known site matches 'mars'" ]
+            do! run "site list" |> expectOutcome ExitCode.Ok [ worst; @"\nrelay-9 " ]
+            do! run "site list edge-7-* --problems" |> expectOutcome ExitCode.Ok [ @"^SITE.*\nrelay-7 .*\n  edge-7-20 .*\n$" ]
             let! long = run "site list --all" |> output
             Expect.equal (long.Split('\n').Length) (size + 2) "lines with --all"
             let! all = run "site list -o simple" |> output
@@ -79,19 +79,19 @@ let private many (size: int) =
             let! metrics = hub.Metrics()
             Expect.isFalse (metrics.Contains "edge-") "no series names a site"
 
-            let a, b = healthy "loop-a", healthy "loop-b"
+            let a, b = healthyReport "loop-a", healthyReport "loop-b"
             do! push hub [ SiteReport(a, Upstream = b.Id); SiteReport(b, Upstream = a.Id) ]
-            do! hub.Run "site list loop-*" |> expect ExitCode.Ok [ @"\nloop-b .*\n  loop-a " ]
+            do! hub.Run "site list loop-*" |> expectOutcome ExitCode.Ok [ @"\nloop-b .*\n  loop-a " ]
         })
 
 let private receipts =
-    drill "a receipt does not grow with the fleet" (fun fleet ->
+    onRealNodes "a receipt does not grow with the fleet" (fun fleet ->
         task {
             let! hub = fleet.Leader(named "hub")
             do! push hub (tree 500)
             use port = dial hub.Ports.Replication None
             let client = Metadata.MetadataClient port.Current.Invoker
-            let! receipt = client.SendReportsAsync(batchOf [ healthy "new" ], patiently ())
+            let! receipt = client.SendReportsAsync(batchOf [ healthyReport "new" ], withTestTimeout ())
             Expect.isLessThan (receipt.CalculateSize()) 500 "bytes"
         })
 
@@ -100,21 +100,21 @@ let private waits =
         task {
             let hub = fleet.Site("leader", 3, named "hub" @ [ "--tables.names"; "default" ])
             do! Task.WhenAll [| for node in hub -> node.Start() :> Task |]
-            let! one = fleet.Follower(hub[1], named "eu-1")
+            let! euSite = fleet.Follower(hub[1], named "eu-1")
             let! two = fleet.Follower(hub[2], named "eu-2")
-            do! shows one "status" "Healthy: 3 sites"
+            do! waitForOutput euSite "status" "Healthy: 3 sites"
 
-            for node, value in [ hub[0], "1"; one, "2" ] do
+            for node, value in [ hub[0], "1"; euSite, "2" ] do
                 do! node.Run $"kv put a {value} --wait-for eu-* --wait-timeout 90s" |> succeeds
-                do! two.Run "kv get a" |> expect ExitCode.Ok [ $"^{value}" ]
+                do! two.Run "kv get a" |> expectOutcome ExitCode.Ok [ $"^{value}" ]
 
-            do! hub[0].Run "kv put a 3 --wait-for eu-1,us-*" |> expect ExitCode.Failed [ @"no known site matches 'us-\*'" ]
-            do! hub[0].Run "kv get a" |> expect ExitCode.Ok [ "^2" ]
+            do! hub[0].Run "kv put a 3 --wait-for eu-1,us-*" |> expectOutcome ExitCode.Failed [ @"no known site matches 'us-\*'" ]
+            do! hub[0].Run "kv get a" |> expectOutcome ExitCode.Ok [ "^2" ]
             do! two.Stop()
 
             do!
                 hub[0].Run "kv del a --wait-for hub,eu-2 --wait-timeout 4s"
-                |> expect ExitCode.Applied [ @"was written, but 1 of 2 sites did not confirm it: eu-2 \(" ]
+                |> expectOutcome ExitCode.Applied [ @"was written, but 1 of 2 sites did not confirm it: eu-2 \(" ]
         })
 
 let private relayed =
@@ -123,51 +123,56 @@ let private relayed =
             let! hub = fleet.Leader(named "hub")
             let! relay = fleet.Follower(hub, named "relay")
             // The site cannot reach the leader site.
-            let unreachable = [ "--replication.connect-to"; $"{System.Uri(hub.AddressForSites).Authority}=127.0.0.1:1" ]
+            let unreachable = [ "--replication.connect-to"; $"{System.Uri(hub.ReplicationAddress).Authority}=127.0.0.1:1" ]
             let! edge = fleet.Follower(relay, named "edge" @ unreachable)
-            do! push hub [ healthy "far" ]
-            do! shows edge "site list" @"(?s)^(?=.*\nfar ).*relay for 1 .*\n  edge \(here\)"
-            do! shows hub "site list" @"\n  edge +follower +ok"
+            do! push hub [ healthyReport "far" ]
+            do! waitForOutput edge "site list" @"(?s)^(?=.*\nfar ).*relay for 1 .*\n  edge \(here\)"
+            do! waitForOutput hub "site list" @"\n  edge +follower +ok"
             do! hub.Run "kv put a 1 --wait-for edge --wait-timeout 90s" |> succeeds
-            do! edge.Run "kv get a" |> expect ExitCode.Ok [ "^1" ]
-            do! shows relay "site promote --force --dry-run" "edge"
+            do! edge.Run "kv get a" |> expectOutcome ExitCode.Ok [ "^1" ]
+            do! waitForOutput relay "site promote --force --dry-run" "edge"
 
             let plan = Path.Combine(Directory.CreateDirectory(fleet.Path "plan").FullName, "plan.yaml")
             File.WriteAllText(plan, "rings: [ { name: canary, sites: [edge], bake: 1h }, { name: world } ]")
             do! hub.Run $"release init default --plan {plan}" |> succeeds
             do! hub.Run "kv put a 2 --table default@draft --wait-for edge --wait-timeout 90s" |> succeeds
-            let! _ = Releases.ReleasesClient(hub.V1).StartAsync(StartReleaseRequest(Table = "default"), patiently ())
-            do! shows hub "release status default" "1 of 1 sites have the release"
+            let! _ = Releases.ReleasesClient(hub.V1).StartAsync(StartReleaseRequest(Table = "default"), withTestTimeout ())
+            do! waitForOutput hub "release status default" "1 of 1 sites have the release"
             let read = Regatta.Protocol.V1.RangeRequest(Table = bytes "default", Key = bytes "a")
-            let! seen = Regatta.Protocol.V1.KV.KVClient(edge.V1).RangeAsync(read, patiently ())
+            let! response = Regatta.Protocol.V1.KV.KVClient(edge.V1).RangeAsync(read, withTestTimeout ())
             let rejection = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
-            rejection.Revision <- int64 seen.Header.Revision
-            let! _ = Releases.ReleasesClient(edge.V1).AcknowledgeAsync(rejection, patiently ())
-            do! shows hub "release status default" "ring 'canary' failed"
+            rejection.Revision <- int64 response.Header.Revision
+            let! _ = Releases.ReleasesClient(edge.V1).AcknowledgeAsync(rejection, withTestTimeout ())
+            do! waitForOutput hub "release status default" "ring 'canary' failed"
 
             do! relay.Stop()
-            do! shows edge "status --all" @"(?s)\* relay: the site is down.*\* hub: its reports cannot reach"
+            do! waitForOutput edge "status --all" @"(?s)\* relay: the site is down.*\* hub: its reports cannot reach"
         })
 
 let private placed =
     simulated "a site neither gets nor gives hashes and feedback of a table that it may not have, and is not waited for" (fun fleet ->
         task {
             let issued = fleet.Certificates "certificates"
-            issued.Found "ca"
+            issued.CreateAuthority "ca"
 
             for name in [ "hub"; "eu-1" ] do
                 issued.Issue("ca", name, [ "127.0.0.1" ])
 
-            let own = issued.Files(Some "hub", "ca")
-            let! hub = fleet.Leader(named "hub" @ [ "--tls.cert"; own.Certificate; "--tls.key"; own.Key; "--tls.ca"; own.Authorities ])
-            let run (line: string) = hub.Run $"{line} --cacert {own.Authorities} --cert {own.Certificate} --key {own.Key}"
+            let hubFiles = issued.Files(Some "hub", "ca")
+
+            let! hub =
+                fleet.Leader(
+                    named "hub" @ [ "--tls.cert"; hubFiles.Certificate; "--tls.key"; hubFiles.Key; "--tls.ca"; hubFiles.Authorities ]
+                )
+
+            let run (line: string) = hub.Run $"{line} --cacert {hubFiles.Authorities} --cert {hubFiles.Certificate} --key {hubFiles.Key}"
 
             for line in
                 [ "access grant hub * admin,follow,promote"; "access grant eu-1 * follow"; "limit set site-tables eu-* eu-* --yes" ] do
                 do! run line |> succeeds
 
-            let saying (name: string) (text: string) =
-                let report = healthy name
+            let reportWithMessage (name: string) (text: string) =
+                let report = healthyReport name
                 report.Positions.Add(TablePosition(Table = "default", Incarnation = 1UL, ChainHash = bytes text))
                 report.Feedback.Add(TableFeedback(Served = ServedRelease(Table = "default"), Denied = Rejection(Reason = text)))
                 report
@@ -176,14 +181,14 @@ let private placed =
                 task {
                     use port = dial hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
                     let client = Metadata.MetadataClient port.Current.Invoker
-                    let! _ = client.SendReportsAsync(batchOf [ report ], patiently ())
-                    let! listed = client.ListReportsAsync(ReportQuery(), patiently ())
-                    return listed.ToByteString().ToStringUtf8()
+                    let! _ = client.SendReportsAsync(batchOf [ report ], withTestTimeout ())
+                    let! listing = client.ListReportsAsync(ReportQuery(), withTestTimeout ())
+                    return listing.ToByteString().ToStringUtf8()
                 }
 
-            let trusted = SiteReport(saying "us-1" "secret", Edition = 1UL)
+            let trusted = SiteReport(reportWithMessage "us-1" "secret", Edition = 1UL)
             let! _ = exchange "hub" trusted
-            let! limited = exchange "eu-1" (saying "eu-1" "forged")
+            let! limited = exchange "eu-1" (reportWithMessage "eu-1" "forged")
             let! full = exchange "hub" trusted
             Expect.equal (limited.Contains "us-1", limited.Contains "secret") (true, false) "what the limited site gets"
             Expect.equal (full.Contains "secret", full.Contains "forged") (true, false) "what the leader site keeps"
@@ -192,19 +197,19 @@ let private placed =
                 use port = dial hub.Ports.Replication (Some(issued.Store(Some identity, "ca")))
                 let client, batch = Metadata.MetadataClient port.Current.Invoker, batchOf []
                 batch.Delta.Renewals.Add(ReportRenewal(Site = trusted.Id, Edition = 1UL, BehindBytes = 7UL))
-                let! _ = client.SendReportsAsync(batch, patiently ())
-                let! listed = client.ListReportsAsync(ReportQuery(), patiently ())
-                let renewed = listed.Delta.Reports |> Seq.find (fun site -> site.Name = "us-1")
+                let! _ = client.SendReportsAsync(batch, withTestTimeout ())
+                let! listing = client.ListReportsAsync(ReportQuery(), withTestTimeout ())
+                let renewed = listing.Delta.Reports |> Seq.find (fun site -> site.Name = "us-1")
                 Expect.equal renewed.BehindBytes lag $"the report of us-1 after a renewal by {identity}"
 
             do!
                 run "kv put a 1 --wait-for eu-*"
-                |> expect ExitCode.Failed [ "no site that matches .* is allowed to replicate table 'default'" ]
+                |> expectOutcome ExitCode.Failed [ "no site that matches .* is allowed to replicate table 'default'" ]
 
             do!
                 run "kv put a 1 --wait-for * --wait-timeout 4s"
-                |> expect ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]
+                |> expectOutcome ExitCode.Applied [ "did not wait for 1 site"; "1 of 2 .*: us-1" ]
         })
 
 let tests =
-    testList "reports of sites" ([ many 500; receipts ] @ List.map Tier.medium [ many 1500; waits; relayed; placed ])
+    testList "reports of sites" ([ manySitesTest 500; receipts ] @ List.map Tier.medium [ manySitesTest 1500; waits; relayed; placed ])

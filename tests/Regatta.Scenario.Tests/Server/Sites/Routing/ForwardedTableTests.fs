@@ -11,9 +11,9 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private read (node: Node) (table: string) : Task =
-    V1.KV.KVClient(node.V1).RangeAsync(V1.RangeRequest(Table = bytes table, Key = bytes "key"), patiently ()).ResponseAsync
+    V1.KV.KVClient(node.V1).RangeAsync(V1.RangeRequest(Table = bytes table, Key = bytes "key"), withTestTimeout ()).ResponseAsync
 
-let private refusesBoth (reason: string) (run: string -> Task<Outcome>) =
+let private expectCreateAndDeleteRefused (reason: string) (run: string -> Task<Outcome>) =
     task {
         for line in [ "table create refused"; "table delete default --yes" ] do
             let! outcome = run line
@@ -21,11 +21,11 @@ let private refusesBoth (reason: string) (run: string -> Task<Outcome>) =
     }
 
 let private usable =
-    drill "a table is usable when Create returns and gone when Delete returns, also through a relay" (fun fleet ->
+    onRealNodes "a table is usable when Create returns and gone when Delete returns, also through a relay" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            let! relay = below fleet "relay" [ home ] []
-            let! shop = below fleet "shop" [ relay ] (blindTo [ home ])
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! shop = startFollowerOf fleet "shop" [ relay ] (withoutRouteTo [ home ])
 
             for node in [ relay; shop ] do
                 do! node.Run "table create young" |> succeeds
@@ -57,13 +57,13 @@ let private cutOff =
             let uplink = fleet.Link()
             let! home = fleet.Leader()
             let! unrelated = fleet.Leader()
-            let! edge = below fleet "edge" [ home ] (by uplink home)
+            let! edge = startFollowerOf fleet "edge" [ home ] (viaLink uplink home)
             uplink.Close()
-            do! says "nothing was written" edge.Run "kv put key value"
-            do! refusesBoth "nothing was written" edge.Run
-            uplink.LeadTo(Some unrelated.Ports.Replication)
-            do! says "this site follows" edge.Run "kv put key value"
-            do! refusesBoth "this site follows" edge.Run
+            do! waitForOutput "nothing was written" edge.Run "kv put key value"
+            do! expectCreateAndDeleteRefused "nothing was written" edge.Run
+            uplink.ForwardTo(Some unrelated.Ports.Replication)
+            do! waitForOutput "this site follows" edge.Run "kv put key value"
+            do! expectCreateAndDeleteRefused "this site follows" edge.Run
 
             for node in [ home; unrelated ] do
                 do! read node "default" |> expectStatus StatusCode.OK "not deleted"
@@ -74,36 +74,36 @@ let private options =
     simulated "the leader site's tables.token and tables.enabled apply" (fun fleet ->
         task {
             let! home = fleet.Leader [ "--tables.token"; "secret" ]
-            let! relay = below fleet "relay" [ home ] []
-            let! shop = below fleet "shop" [ relay ] (blindTo [ home ])
-            do! refusesBoth "Request unauthenticated" shop.Run
-            do! refusesBoth "Invalid token" (fun line -> shop.Run $"{line} --token wrong")
+            let! relay = startFollowerOf fleet "relay" [ home ] []
+            let! shop = startFollowerOf fleet "shop" [ relay ] (withoutRouteTo [ home ])
+            do! expectCreateAndDeleteRefused "Request unauthenticated" shop.Run
+            do! expectCreateAndDeleteRefused "Invalid token" (fun line -> shop.Run $"{line} --token wrong")
             do! runAll shop.Run [ "table create young --token secret"; "table delete young --yes --token secret" ]
             do! home.Stop()
             do! home.Start [ "--tables.enabled"; "false" ]
-            do! says "revision" shop.Run "kv put key value -o simple"
-            do! refusesBoth "tables.enabled" (fun line -> shop.Run $"{line} --token secret")
+            do! waitForOutput "revision" shop.Run "kv put key value -o simple"
+            do! expectCreateAndDeleteRefused "tables.enabled" (fun line -> shop.Run $"{line} --token secret")
             use port = dial home.Ports.Replication None
-            let listing = V1.Tables.TablesClient(port.Current.Invoker).ListAsync(V1.ListTablesRequest(), patiently ())
+            let listing = V1.Tables.TablesClient(port.Current.Invoker).ListAsync(V1.ListTablesRequest(), withTestTimeout ())
             do! listing.ResponseAsync |> expectStatus StatusCode.Unimplemented "List at the replication port"
         })
 
 let private rights =
     simulated "the client needs the right admin, and every site on the way the right promote" (fun fleet ->
         task {
-            let secured = StolenSiteTests.Secured fleet
+            let secured = StolenSiteTests.SecuredFleet fleet
             let! home = fleet.Leader(secured.Site "home")
-            let grant rules = runAll (secured.Root home) (List.map ((+) "access grant ") rules)
+            let grant rules = runAll (secured.RunAsRoot home) (List.map ((+) "access grant ") rules)
             do! grant [ "root * admin"; "writer * read,write"; "relay * follow,forward,promote"; "eu-2 * follow,forward" ]
-            let! token = secured.Root home "access token create writer" |> output
+            let! token = secured.RunAsRoot home "access token create writer" |> output
             let! relay = fleet.Follower(home, secured.Site "relay")
-            let! edge = fleet.Follower(relay, secured.Site "eu-2" @ blindTo [ home ])
-            do! refusesBoth "'writer' may not administer" (fun line -> secured.Root relay $"{line} --token={token}")
-            do! refusesBoth "'eu-2', which is not trusted" (secured.Root edge)
+            let! edge = fleet.Follower(relay, secured.Site "eu-2" @ withoutRouteTo [ home ])
+            do! expectCreateAndDeleteRefused "'writer' may not administer" (fun line -> secured.RunAsRoot relay $"{line} --token={token}")
+            do! expectCreateAndDeleteRefused "'eu-2', which is not trusted" (secured.RunAsRoot edge)
             do! grant [ "eu-2 * follow,forward,promote" ]
-            do! runAll (secured.Root edge) [ "table create young"; "table delete young --yes" ]
+            do! runAll (secured.RunAsRoot edge) [ "table create young"; "table delete young --yes" ]
             do! grant [ "relay * follow,forward" ]
-            do! refusesBoth "'relay', which is not trusted" (secured.Root edge)
+            do! expectCreateAndDeleteRefused "'relay', which is not trusted" (secured.RunAsRoot edge)
         })
 
 let tests = testList "forwarded table changes" (List.map Tier.medium [ usable; lagging; cutOff; options; rights ])

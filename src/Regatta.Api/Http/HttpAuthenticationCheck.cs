@@ -1,0 +1,21 @@
+using Regatta.Server;
+using Regatta.Server.Calls;
+
+namespace Regatta.Api.Http;
+
+/// <summary>The authentication check that all HTTP APIs at rest.address share.</summary>
+internal static class HttpAuthenticationCheck
+{
+    private static readonly ServerError TokenRequired = new(
+        ErrorKind.Unauthenticated,
+        "the request needs a token (client certificates do not work on the HTTP port); create one with "
+            + "`regatta access token create NAME`, and send the header `authorization: Bearer TOKEN`");
+
+    /// <summary>
+    /// Returns an error if the HTTP caller is unauthenticated; otherwise null. Used when the gRPC port requires client certificates, so
+    /// that clients cannot avoid authentication by switching to HTTP.
+    /// </summary>
+    public static ServerError? CheckAuthenticated(Caller caller) =>
+        caller.IsAuthenticated ? null
+        : caller.RefusalReason is { } problem ? new ServerError(ErrorKind.IdentityRefused, problem) : TokenRequired;
+}

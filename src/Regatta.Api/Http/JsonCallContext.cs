@@ -1,0 +1,20 @@
+using System.Globalization;
+using Microsoft.AspNetCore.Http;
+using Regatta.Api.Transport;
+
+namespace Regatta.Api.Http;
+
+/// <summary>
+/// Adapts an HTTP request of the <see cref="GrpcJsonGateway"/> to a gRPC call context, so that the gRPC services can handle it.
+/// </summary>
+internal sealed class JsonCallContext(HttpContext http, string method, DateTimeOffset now)
+    : HttpCallContext(http, method, DeadlineOf(http, now))
+{
+    protected override string PeerCore => $"{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";
+
+    private static DateTime DeadlineOf(HttpContext http, DateTimeOffset now) =>
+        long.TryParse(http.Request.Headers["connect-timeout-ms"], NumberStyles.None, CultureInfo.InvariantCulture, out long milliseconds)
+            && milliseconds < int.MaxValue
+            ? now.UtcDateTime.AddMilliseconds(milliseconds)
+            : DateTime.MaxValue;
+}

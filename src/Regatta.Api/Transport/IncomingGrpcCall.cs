@@ -1,0 +1,126 @@
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+using Microsoft.Extensions.Primitives;
+using Regatta.Protocol.Sessions;
+using Regatta.Server;
+using Regatta.Server.Calls;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Adapts a gRPC or JSON request to the server's protocol-independent <c>Call</c> class, which provides the caller's identity, the deadline
+/// and the session token. Headers are parsed only when needed.
+/// </summary>
+internal sealed class IncomingGrpcCall : Call
+{
+    private const string BearerScheme = "bearer ";
+    private static readonly SessionTokenCache ParsedSessionTokens = new();
+
+    private readonly PortCallPolicy _port;
+    private readonly ServerCallContext _context;
+    private readonly HttpContext _http;
+    private SessionToken? _sessionToken;
+    private bool _isSessionParsed;
+
+    /// <summary>
+    /// Creates the call and attaches it to the request's context, so that services can retrieve it with <see cref="Of"/>.
+    /// </summary>
+    public IncomingGrpcCall(PortCallPolicy port, ServerCallContext context)
+    {
+        (_port, _context, _http) = (port, context, HttpCallContext.GetHttpContextOf(context));
+        HasEtcdSemantics = port.UsesEtcdSemantics;
+        ReplyMemory = CallMemoryTracker.Of(_http);
+        ReplyMemory.Call = this;
+    }
+
+    public override string MethodName => _context.Method[(_context.Method.LastIndexOf('.') + 1)..].Replace('/', '.');
+
+    public override string PeerAddress => _context.Peer;
+
+    public override DateTime Deadline => _context.Deadline;
+
+    // The web server cancels the calls of an aborted connection through the thread pool, where a flood's calls can be ahead of it.
+    public override CancellationToken Cancellation =>
+        ReplyMemory.Connection.IsAborted ? new(canceled: true) : _context.CancellationToken;
+
+    public override CallMemoryTracker ReplyMemory { get; }
+
+    public override bool IsFromSite => _port.IsReplicationPort;
+
+    public override Caller? CallingSite => IsFromSite && _http.Features.Get<ITlsConnectionFeature>() is { } tls
+        ? _http.Features.Get<ClientConnection>()!.GetCertificateSite(tls.ClientCertificate)
+        : null;
+
+    public override IReadOnlyList<Caller> ForwardingPath =>
+        field ??= CallingSite is { } last ? [.. CallHeaders.ReadRelayPath(Headers), last] : [];
+
+    public override string? BearerToken => BearerTokenOf(Headers, _port);
+
+    /// <summary>
+    /// Whether the client set etcd's require-leader flag. Clients of etcd's JSON gateway add the prefix "grpc-metadata-" to the header
+    /// name.
+    /// </summary>
+    public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
+
+    public override bool IsMonitoringTool => Headers[CallHeaders.ObserverOnlyHeader] == "true";
+
+    public override string ApplicationName => Uri.UnescapeDataString(Headers[CallHeaders.ApplicationNameHeader].ToString());
+
+    public override CancellationToken Disconnected => ReplyMemory.Connection.Closed;
+
+    public override ReadRateCounter StagedReadRate => ReplyMemory.Connection.StagedTableReadRate;
+
+    public override Caller Identity => IsFromSite
+        ? CallHeaders.ReadCaller(Headers)
+        : _http.Features.Get<ClientConnection>()!.GetCertificateCaller(_http.Connection.ClientCertificate);
+
+    public override FollowerPosition? FollowerPosition => CallHeaders.ReadReplicatedPosition(Headers);
+
+    public override bool AllowsForwarding => Headers.TryGetValue(CallHeaders.AllowForwardHeader, out StringValues value)
+        && (value is ["true"] ? true : throw ServerError.Invalid($"the header {CallHeaders.AllowForwardHeader} must be true, "
+            + "or left out").ToException());
+
+    public override string CommitMessage =>
+        RequestValidation.ValidateCommitMessage(Uri.UnescapeDataString(Headers[CallHeaders.WriteMessageHeader].ToString()));
+
+    public override SessionToken? Session
+    {
+        get
+        {
+            if (!_isSessionParsed && Headers.TryGetValue(SessionToken.MetadataName, out StringValues values))
+                _sessionToken = ParsedSessionTokens.Parse(values);
+            _isSessionParsed = true;
+            return _sessionToken;
+        }
+        set => (_sessionToken, _isSessionParsed) = (value, true);
+    }
+
+    public string? ExpectedSite => Headers[CallHeaders.ExpectedSiteHeader];
+
+    private IHeaderDictionary Headers => _http.Request.Headers;
+
+    public static string? BearerTokenOf(IHeaderDictionary headers) =>
+        (string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
+            ? header[BearerScheme.Length..]
+            : null;
+
+    /// <summary>
+    /// Returns the bearer token. An etcd port also accepts the forms that etcd clients send: a <c>token</c> header, or an
+    /// <c>authorization</c> header without the "Bearer" prefix.
+    /// </summary>
+    public static string? BearerTokenOf(IHeaderDictionary headers, PortCallPolicy port) => BearerTokenOf(headers)
+        ?? (port.UsesEtcdSemantics && ((string?)headers["token"] ?? headers.Authorization) is { Length: > 0 } token ? token : null);
+
+    public static IncomingGrpcCall Of(ServerCallContext context) =>
+        (IncomingGrpcCall)CallMemoryTracker.Of(HttpCallContext.GetHttpContextOf(context)).Call!;
+
+    /// <summary>
+    /// Adds the session token to the trailers if the call used a session. Call this exactly once, even if the call failed.
+    /// </summary>
+    public void AddSessionTrailer()
+    {
+        if (_sessionToken is not null)
+            _context.ResponseTrailers.Add(_sessionToken.Entry);
+    }
+}

@@ -1,0 +1,102 @@
+using System.Collections.Immutable;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Api.Messages;
+using Regatta.Core;
+using Regatta.Protocol.V1;
+using Regatta.Replication;
+using Regatta.Server;
+using Regatta.Server.Kv.Watches;
+using WatchEvent = Regatta.Server.Events.WatchEvent;
+using WireEvent = Regatta.Protocol.V1.WatchEvent;
+
+namespace Regatta.Api.V1;
+
+/// <summary>
+/// Adapts one regatta.v1 Watch stream to the server's <c>WatchHub</c>: converts requests to watch commands, and events to replies.
+/// </summary>
+internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies)
+    : IWatchConnection
+{
+    public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken) => !await requests.MoveNext(cancellationToken)
+        ? null
+        : requests.Current switch
+        {
+            { Create: { } create } when Validate(create) is { } problem =>
+                new WatchCommand.Invalid(create.WatchId, ServerError.Invalid(problem)),
+            { Create: { } create } => ToCommand(create),
+            { HasCancel: true } cancel => new WatchCommand.Cancel(cancel.Cancel),
+            { HasProgress: true } progress => new WatchCommand.Progress(progress.Progress),
+            _ => throw ServerError.Invalid(
+                "each message on a watch stream must set one of these fields: 'create', 'cancel' or 'progress'").ToException(),
+        };
+
+    public Task SendAsync(WatchMessage message, CancellationToken cancellationToken) =>
+        replies.WriteAsync(ToResponse(message), cancellationToken);
+
+    private static string? Validate(CreateWatch request) => request switch
+    {
+        { WatchId: < 1 } => "watch_id must be 1 or more",
+        { StartRevision: > long.MaxValue } => "start_revision must be at most 2^63-1",
+        { SkipEvents: > int.MaxValue } or { StartRevision: 0, SkipEvents: > 0 } =>
+            "skip_events must be at most 2^31-1, and needs start_revision",
+        { ChainHash.Length: not (0 or 16) } => "chain_hash must have 16 bytes, or none",
+        { HistoryId.Length: not (0 or 16) } or { HistoryId.IsEmpty: true, Incarnation: > 0 } =>
+            "history_id must have 16 bytes and come with incarnation, or both must be empty",
+        _ => null,
+    };
+
+    private static WatchCommand.Create ToCommand(CreateWatch request) => new(
+        request.WatchId,
+        request.Table,
+        new WatchedKeys(KeyRange.FromWire(request.Key.Memory, request.RangeEnd.Memory), request.PrevKv),
+        new WatchStart((long)request.StartRevision, (long)request.SkipEvents, WireBytes.DecodeChainHash(request.ChainHash)),
+        request.Progress,
+        request.HistoryId.IsEmpty ? null : new Incarnation(CommandMessages.Id(request.HistoryId), (long)request.Incarnation));
+
+    private static WatchResponse ToResponse(WatchMessage message) => message switch
+    {
+        WatchMessage.Created created => new()
+        {
+            WatchId = message.Id,
+            Header = V1ResponseMapper.ToResponseHeader(created.Header),
+            Created = true,
+            HistoryId = CommandMessages.Id(created.Incarnation.History),
+            Incarnation = (ulong)created.Incarnation.Number,
+            ChainHash = WireBytes.EncodeHash(created.Chain),
+        },
+        WatchMessage.Changes { StalenessMs: { } staleness } progress =>
+            new(ToResponse(progress with { StalenessMs = null })) { StalenessMs = (ulong)staleness },
+        WatchMessage.Changes changes => new()
+        {
+            WatchId = message.Id,
+            Header = V1ResponseMapper.ToResponseHeader(changes.Header),
+            More = changes.HasMore,
+            ChainHash = WireBytes.EncodeHash(changes.Chain),
+            Events = { changes.EncodingCache is null ? changes.Events.Select(ToWireEvent) : [] },
+            EncodedEvents = changes.EncodingCache?.GetOrAdd(changes.Events, Encode) ?? default,
+        },
+        WatchMessage.Ended { Error: var error } ended => new()
+        {
+            WatchId = message.Id,
+            End = new()
+            {
+                Code = (int)error.GeneralKind,
+                Reason = error.Message,
+                OldestRevision = (ulong)ended.OldestRevision,
+                ErrorReason = V1Errors.ReasonOf(error.Kind),
+            },
+        },
+        _ => throw new ArgumentException($"No reply for {message.GetType().Name}.", nameof(message)),
+    };
+
+    private static WireEvent ToWireEvent(WatchEvent change) => new()
+    {
+        Type = change.IsDelete ? WireEvent.Types.Type.Delete : WireEvent.Types.Type.Put,
+        Kv = V1ResponseMapper.ToKeyValue(change.Record),
+        PrevKv = V1ResponseMapper.ToKeyValue(change.Previous),
+    };
+
+    private static byte[] Encode(ImmutableArray<WatchEvent> events) =>
+        new WatchResponse { Events = { events.Select(ToWireEvent) } }.ToByteArray();
+}

@@ -1,0 +1,31 @@
+namespace Regatta.Backups;
+
+/// <summary>Opens the backup storage at a location: a directory or <c>s3://BUCKET/PREFIX</c>.</summary>
+public static class BackupStorageFactory
+{
+    private const string S3Scheme = "s3://";
+
+    /// <summary>Opens the directory or S3 location in which backups are stored.</summary>
+    /// <param name="location">A directory, or <c>s3://BUCKET/PREFIX</c>.</param>
+    /// <param name="keyFile">
+    /// The file with the key that encrypts and authenticates the backups. If the path is empty, backups are not encrypted.
+    /// </param>
+    /// <exception cref="BackupException">The location is not a directory path or an S3 URL, or the key cannot be read.</exception>
+    public static IBackupStorage Open(string location, string keyFile, TimeProvider time)
+    {
+        BackupEncryptionKey? key = keyFile.Length > 0 ? BackupEncryptionKey.Read(keyFile) : null;
+        return key is null ? OpenUnencrypted(location, time) : new EncryptedBackupStorage(OpenUnencrypted(location, time), key);
+    }
+
+    public static string? ValidateLocation(string location) =>
+        location.Length == 0 || location.StartsWith("s3:///", StringComparison.Ordinal) || location == S3Scheme
+            || (location.Contains("://", StringComparison.Ordinal) && !location.StartsWith(S3Scheme, StringComparison.Ordinal))
+            ? $"must be a directory or s3://BUCKET/PREFIX, not \"{location}\""
+            : null;
+
+    private static IBackupStorage OpenUnencrypted(string location, TimeProvider time) =>
+        ValidateLocation(location) is { } problem ? throw new BackupException(problem)
+        : !location.StartsWith(S3Scheme, StringComparison.Ordinal) ? new DirectoryBackupStorage(location, time)
+        : location[S3Scheme.Length..].Split('/', 2) is [var bucket, var prefix] ? new S3BackupStorage(bucket, prefix.Trim('/'))
+        : new S3BackupStorage(location[S3Scheme.Length..], "");
+}

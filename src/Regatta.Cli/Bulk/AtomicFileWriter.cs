@@ -1,0 +1,89 @@
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Platform;
+using Regatta.Storage.Files;
+
+namespace Regatta.Cli.Bulk;
+
+/// <summary>
+/// Replaces a file atomically and durably: writes a temporary file in the same directory, syncs it and renames it. Disposing without
+/// <see cref="Commit"/> deletes the temporary file. Devices and pipes are written directly.
+/// </summary>
+internal sealed class AtomicFileWriter : IDisposable
+{
+    private readonly string _targetPath;
+    private readonly string? _tempPath;
+    private readonly FileStream _stream;
+
+    private AtomicFileWriter(string path)
+    {
+        // Fail early, rather than after all the data has been written.
+        if (Directory.Exists(path))
+            throw new IOException("it is a directory");
+        if (TryOpenDeviceOrPipe(path) is { } stream)
+        {
+            (_targetPath, _stream) = (path, stream);
+            return;
+        }
+        // Replace the target of a symbolic link, not the link.
+        _targetPath = new FileInfo(path) is { LinkTarget: not null } link
+            ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName
+            : Path.GetFullPath(path);
+        _tempPath = $"{_targetPath}.{Environment.ProcessId}.tmp";
+        // The existing file might be confidential, so only the owner can access the new file until Commit copies the old permissions to it.
+        _stream = File.Exists(_targetPath)
+            ? FileModes.OpenPrivate(_tempPath, FileMode.Create, FileShare.Read)
+            : new FileStream(_tempPath, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 0);
+    }
+
+    public Stream Stream => _stream;
+
+    /// <summary>Opens a file for writing that will replace the one at the given path when it is committed.</summary>
+    /// <exception cref="CommandException">The file cannot be created. The message gives the path and the reason.</exception>
+    public static AtomicFileWriter Create(string path)
+    {
+        try
+        {
+            return new AtomicFileWriter(path);
+        }
+        catch (Exception e) when (FileArgumentReader.IsFileError(path, e))
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"{FileArgumentReader.FormatPath(path)} cannot be written: {FileArgumentReader.DescribeError(path, e)}");
+        }
+    }
+
+    /// <summary>Syncs the temporary file to disk and renames it over the target.</summary>
+    /// <exception cref="IOException">
+    /// The file could not be made durable. The target holds either its old content or the complete new content.
+    /// </exception>
+    public void Commit()
+    {
+        if (_tempPath is null)
+            return;
+        if (File.Exists(_targetPath))
+            FileModes.CopyPermissions(_targetPath, _tempPath);
+        DurableFile.Sync(_stream.SafeFileHandle, _tempPath);
+        _stream.Dispose();
+        FileSystem.Replace(_tempPath, _targetPath);
+        DurableFile.SyncDirectory(Path.GetDirectoryName(_targetPath)!);
+    }
+
+    public void Dispose()
+    {
+        _stream.Dispose();
+        if (_tempPath is not null)
+            File.Delete(_tempPath);
+    }
+
+    private static FileStream? TryOpenDeviceOrPipe(string path)
+    {
+        if (!File.Exists(path))
+            return null;
+        FileStream stream = new(path, FileMode.Open, FileAccess.Write, FileShare.ReadWrite, bufferSize: 0);
+        if (!stream.CanSeek || FileSystem.IsDevice(path))
+            return stream;
+        stream.Dispose();
+        return null;
+    }
+}

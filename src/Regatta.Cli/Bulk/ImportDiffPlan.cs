@@ -1,0 +1,91 @@
+using Google.Protobuf;
+using Regatta.Protocol.Mvcc;
+
+namespace Regatta.Cli.Bulk;
+
+/// <summary>
+/// The differences between a table and the input of <c>import --prune</c>, kept in temporary files. Pass all keys of the table to
+/// <see cref="CompareWithInput"/> in ascending order, and then call <see cref="AddRemainingInput"/>. Not thread-safe.
+/// </summary>
+internal sealed class ImportDiffPlan : IDisposable
+{
+    private readonly IEnumerator<ImportRecord> _sortedInput;
+    private bool _hasCurrentInputRecord;
+
+    public ImportDiffPlan(SortedImportRecords records, string directory)
+    {
+        (Puts, Deletes) = (new TempRecordFile(directory), new TempRecordFile(directory));
+        _sortedInput = records.Read().GetEnumerator();
+        _hasCurrentInputRecord = _sortedInput.MoveNext();
+    }
+
+    public TempRecordFile Puts { get; }
+
+    public TempRecordFile Deletes { get; }
+
+    public long CreateCount { get; private set; }
+
+    public long UpdateCount => Puts.Count - CreateCount;
+
+    public long UnchangedCount { get; private set; }
+
+    /// <summary>The number of keys with a lease. They belong to running programs, so the plan neither writes nor deletes them.</summary>
+    public long SkippedLeasedKeyCount { get; private set; }
+
+    /// <summary>The last key of the table that was compared, or null.</summary>
+    public ByteString? LastComparedKey { get; private set; }
+
+    /// <summary>The length of the longest key to put, and its line.</summary>
+    public (int Bytes, long Line) LongestKey { get; private set; }
+
+    /// <summary>The length of the longest value to put, and its line.</summary>
+    public (int Bytes, long Line) LongestValue { get; private set; }
+
+    public void CompareWithInput(KeyValue stored, CancellationToken token)
+    {
+        while (_hasCurrentInputRecord && _sortedInput.Current.Key.Span.SequenceCompareTo(stored.Key.Span) < 0)
+            AddCreate(token);
+        bool isInInput = _hasCurrentInputRecord && _sortedInput.Current.Key.Span.SequenceEqual(stored.Key.Span);
+        if (stored.Lease != 0)
+            SkippedLeasedKeyCount++;
+        else if (!isInInput)
+            Deletes.Append(new ImportRecord(stored.Key.Memory, Value: default, InputLine: 0, stored.ModRevision));
+        else if (_sortedInput.Current.Value.Span.SequenceEqual(stored.Value.Span))
+            UnchangedCount++;
+        else
+            AddPut(_sortedInput.Current with { ModRevision = stored.ModRevision });
+        if (isInInput)
+            _hasCurrentInputRecord = _sortedInput.MoveNext();
+        LastComparedKey = stored.Key;
+    }
+
+    public void AddRemainingInput(CancellationToken token)
+    {
+        while (_hasCurrentInputRecord)
+            AddCreate(token);
+    }
+
+    public void Dispose()
+    {
+        _sortedInput.Dispose();
+        Puts.Dispose();
+        Deletes.Dispose();
+    }
+
+    private void AddCreate(CancellationToken token)
+    {
+        token.ThrowIfCancellationRequested();
+        AddPut(_sortedInput.Current);
+        CreateCount++;
+        _hasCurrentInputRecord = _sortedInput.MoveNext();
+    }
+
+    private void AddPut(in ImportRecord record)
+    {
+        Puts.Append(record);
+        if (record.Key.Length > LongestKey.Bytes)
+            LongestKey = (record.Key.Length, record.InputLine);
+        if (record.Value.Length > LongestValue.Bytes)
+            LongestValue = (record.Value.Length, record.InputLine);
+    }
+}

@@ -1,0 +1,86 @@
+using System.Globalization;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+
+namespace Regatta.Cli.Bulk;
+
+/// <summary>The final report of <c>import</c>: how many records were written, and which input lines were not.</summary>
+internal sealed class ImportReport
+{
+    private readonly List<ImportLineError> _lineErrors;
+    private readonly long _writtenCount;
+    private readonly long _failedCount;
+    private readonly bool _isInterrupted;
+
+    public ImportReport(PutPipelineResult result, ImportRecordReader reader)
+    {
+        IEnumerable<ImportLineError> putErrors = result.Failures.Select(failure => ToLineError(failure));
+        _lineErrors = [.. putErrors.Concat(reader.Errors).OrderBy(error => error.Line)];
+        _writtenCount = result.Written;
+        _failedCount = result.Failed + reader.MalformedCount;
+        _isInterrupted = result.Cancelled;
+    }
+
+    public int ProcessExitCode => _lineErrors switch
+    {
+        _ when _lineErrors.Any(error => error.ExitCode == ExitCode.OutcomeUnknown) => ExitCode.OutcomeUnknown,
+        _ when _isInterrupted => ExitCode.Interrupted,
+        [] => ExitCode.Ok,
+        _ => _lineErrors[0].ExitCode,
+    };
+
+    public void Write(BufferedOutput output, OutputFormat format) =>
+        ResultPrinter.WriteOne(output, format, ("written", _writtenCount), ("failed", _failedCount));
+
+    /// <summary>Prints the input lines that failed, and how much of the input was imported.</summary>
+    /// <param name="error">The writer for standard error.</param>
+    /// <param name="source">The file's name.</param>
+    /// <param name="continueOnError">True if the import continues after a rejected record.</param>
+    public void WriteErrors(TextWriter error, string source, bool continueOnError)
+    {
+        // An error such as a missing table stops every batch in flight. Only its first line matters for resuming.
+        foreach ((string lines, string message) in continueOnError
+            ? GroupConsecutiveErrors()
+            : GroupConsecutiveErrors().DistinctBy(static run => run.Message))
+            error.WriteLine($"regatta: {source}, {lines}: {message}");
+        if (_failedCount > _lineErrors.Count)
+            error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"regatta: and {_failedCount - _lineErrors.Count} more lines"));
+        if (_lineErrors.Count > 0 && !continueOnError && !_isInterrupted)
+            error.WriteLine(
+                string.Create(CultureInfo.InvariantCulture, $"  every line before {_lineErrors[0].Line} is written; {FormatResumeHint()}"));
+        if (_isInterrupted)
+            error.WriteLine("regatta: interrupted; the file was imported only in part, and it is safe to import it again");
+    }
+
+    private string FormatResumeHint()
+    {
+        string resumeHint = string.Create(
+            CultureInfo.InvariantCulture, $"continue with --from-line {_lineErrors[0].Line} (writing a record twice is harmless)");
+        return _lineErrors[0].ExitCode == ExitCode.Failed
+            ? $"fix the cause and {resumeHint}, or skip bad records with --continue"
+            : resumeHint;
+    }
+
+    // Groups consecutive lines with the same error. When a connection breaks, all lines in flight fail for the same reason.
+    private IEnumerable<(string Lines, string Message)> GroupConsecutiveErrors()
+    {
+        for (int first = 0, last; first < _lineErrors.Count; first = last + 1)
+        {
+            last = first;
+            while (last + 1 < _lineErrors.Count && _lineErrors[last + 1].Line == _lineErrors[last].Line + 1
+                && _lineErrors[last + 1].Message == _lineErrors[first].Message)
+                last++;
+            yield return (last == first
+                ? string.Create(CultureInfo.InvariantCulture, $"line {_lineErrors[first].Line}")
+                : string.Create(CultureInfo.InvariantCulture, $"lines {_lineErrors[first].Line} to {_lineErrors[last].Line}"),
+                    _lineErrors[first].Message);
+        }
+    }
+
+    private static ImportLineError ToLineError(PutFailure failure)
+    {
+        (int code, string message, string hint) = CliErrorPrinter.Describe(failure.Error, CancellationToken.None);
+        return new ImportLineError(failure.Position, hint.Length > 0 ? $"{message} ({hint})" : message, code);
+    }
+}

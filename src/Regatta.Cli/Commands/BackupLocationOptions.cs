@@ -1,0 +1,46 @@
+using System.CommandLine;
+using System.Globalization;
+using Regatta.Backups;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Commands;
+
+internal sealed class BackupLocationOptions
+{
+    private readonly Positional<string> _locationArgument = new("PLACE", "Backup location: a local directory or s3://BUCKET/PREFIX.");
+
+    private readonly ValueOption<string?> _encryptionKeyFileOption = new("--encryption-key-file", "FILE",
+        "File containing the key that encrypts and authenticates backups in this location (32 random bytes, base64-encoded). Backups made "
+            + "without this key are rejected.");
+
+    public static ValueOption<string> CreateBackupIdOption() => new("--backup", "BACKUP",
+        "Name of the backup, as shown by `regatta backup list`. Defaults to the complete backup with the newest data.", defaultValue: "");
+
+    /// <summary>Formats the time up to which a backup contains all writes. Null if that time is unknown.</summary>
+    public static string? FormatDataTime(StoredBackup backup) => backup.Manifest.AsOf == DateTimeOffset.UnixEpoch
+        ? null
+        : backup.Manifest.AsOf.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
+
+    public void AddTo(Command command)
+    {
+        command.Add(_locationArgument);
+        command.Add(_encryptionKeyFileOption);
+    }
+
+    public IBackupStorage OpenStorage(CommandInvocation run)
+    {
+        if (BackupStorageFactory.ValidateLocation(run.Get(_locationArgument)) is { } problem)
+            throw CommandException.UsageError("the backup location " + problem, "");
+        // Reject an empty file name, so that an unset variable in a script cannot silently turn encryption off.
+        return run.Get(_encryptionKeyFileOption) is ""
+            ? throw CommandException.UsageError(
+                $"{_encryptionKeyFileOption.Name} was given an empty file name; name the key file, "
+                + "or omit the option for unencrypted backups")
+            : BackupStorageFactory.Open(run.Get(_locationArgument), run.Get(_encryptionKeyFileOption) ?? "", run.Context.Clock);
+    }
+
+    public static string? DescribeMissingTables(StoredBackup backup) => backup.Manifest.MissingTables is [_, ..] missing
+        ? $"backup {backup.Id} is incomplete: it lacks the damaged table {string.Join(", ", missing)}"
+        : null;
+}

@@ -1,0 +1,76 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>
+/// Guards a command that can lose data: prints a plan, and asks the operator to confirm it. With --dry-run, the command stops after the
+/// plan. Outside a terminal, --yes is required.
+/// </summary>
+internal sealed class ConfirmationPrompt
+{
+    private readonly Flag _yesFlag = new("--yes", "Skip the confirmation prompt. Required when not running in a terminal.", "-y");
+    private readonly Flag _dryRunFlag = new("--dry-run", "Print the plan without changing anything.");
+
+    public ConfirmationPrompt(Command command)
+    {
+        command.Add(_yesFlag);
+        command.Add(_dryRunFlag);
+    }
+
+    public bool IsDryRun(CommandInvocation run) => run.Get(_dryRunFlag);
+
+    /// <summary>
+    /// Whether the operator will be asked to confirm the command's plan. The plan can become outdated while the prompt waits.
+    /// </summary>
+    public bool WillPrompt(CommandInvocation run) => !run.Get(_yesFlag);
+
+    /// <summary>
+    /// Prints the plan and asks for confirmation. The plan goes to standard output in a dry run, and to standard error otherwise.
+    /// </summary>
+    /// <param name="plan">
+    /// The lines of the plan. They say what the command will do, which data will be lost, and where that data might still be found.
+    /// </param>
+    /// <param name="expectedInput">What the operator types to confirm, such as the name of the table.</param>
+    /// <returns>False if this is a dry run, in which case the command must not change anything.</returns>
+    /// <exception cref="CommandException">The operator has not confirmed.</exception>
+    public async Task<bool> ConfirmAsync(CommandInvocation run, IEnumerable<string> plan, string expectedInput, CancellationToken token)
+    {
+        if (IsDryRun(run))
+        {
+            await run.PrintRowsAsync(["plan"], plan.Select(static line => (object[])[line]), OutputFormat.Simple);
+            return false;
+        }
+
+        PrintPlan(run, plan);
+        if (run.Get(_yesFlag))
+            return true;
+        if (!run.Context.InputIsTerminal)
+            throw CommandException.UsageError(
+                "this command needs confirmation, but standard input is not a terminal; nothing was changed",
+                "read the plan above, then add --yes");
+        await run.Context.StandardError.WriteAsync($"Type {expectedInput} to confirm: ");
+        using StreamReader reader = new(run.Context.Input, leaveOpen: true);
+        return (await reader.ReadLineAsync(token))?.Trim() == expectedInput
+            ? true
+            : throw new CommandException(ExitCode.Failed, $"not confirmed, because you did not type {expectedInput}; nothing was changed");
+    }
+
+    /// <summary>Gets the plan from a dry run at the server, asks for confirmation, and then makes the change.</summary>
+    /// <param name="change">Sends the request. Called with true for the dry run, and with false for the real change.</param>
+    public async Task ConfirmAndApplyAsync(
+        CommandInvocation run, string sites, Func<bool, Task<SiteChange>> change, CancellationToken token)
+    {
+        if (await ConfirmAsync(run, (await change(true)).Plan, sites, token))
+            await run.PrintFieldsAsync(("revision", (await change(false)).Revision));
+    }
+
+    public static void PrintPlan(CommandInvocation run, IEnumerable<string> plan)
+    {
+        foreach (string line in plan)
+            run.Context.StandardError.WriteLine("plan: " + line);
+    }
+}

@@ -1,0 +1,116 @@
+using Google.Protobuf;
+using Regatta.Cli.Commands.Releases;
+using Regatta.Cli.Files;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>
+/// <c>regatta apply --release</c>: writes files to a table's draft and starts a release. The release includes only changes that come from
+/// the files.
+/// </summary>
+/// <param name="plan">The changes to the draft.</param>
+internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient table, FileApplyPlan plan, ReleaseChanges unreleased)
+{
+    private readonly KeyFolder _folder = plan.BaseState.Folder;
+
+    public FileApplyPlan Plan => plan;
+
+    /// <summary>
+    /// Plans a release of the files. The plan also undoes changes that a failed release left in the draft, unless the files define those
+    /// keys. Without this, a key added by a bad Git commit would stay in the draft after the commit was reverted.
+    /// </summary>
+    /// <exception cref="CommandException">
+    /// The draft has unrelated changes, which would be released along with the files. A warning would not be enough, because with --yes
+    /// nobody reads the plan.
+    /// </exception>
+    public static async Task<ApplyAsRelease> PlanAsync(
+        CommandInvocation run, TableReleaseClient table, FileApplyPlan plan, bool prune, CancellationToken token)
+    {
+        ReleaseChanges unreleased = await table.DiffAsync(new ReleaseDiffRequest(), token);
+        if ((ulong)unreleased.Summary.DraftRevision != plan.BaseState.Revision)
+            throw table.DraftChangedError();
+        KeyFolder folder = plan.BaseState.Folder;
+        HashSet<ByteString> otherKeys =
+            [.. unreleased.Changes.Select(static change => change.Key).Except(plan.SourceKeys.Select(folder.FullKey))
+                .Where(key => !(prune && IsManaged(key)))];
+        KeyDiff[] leftovers = [.. unreleased.PreviouslyFailed.Where(change => otherKeys.Contains(change.Key) && IsManaged(change.Key))];
+        if (otherKeys.Except(leftovers.Select(static change => change.Key)).ToArray() is [_, ..] unrelatedKeys)
+        {
+            throw new CommandException(
+                ExitCode.Failed,
+                $"releasing your files from the draft {table.DraftTableName} would also release other unreleased changes: "
+                + $"{FormatKeys(table, unrelatedKeys)}; nothing was written",
+                $"review and release those changes with `{table.FormatCommand("start")}`, "
+                    + $"or discard them with `{table.ResetDraftCommandLine}`");
+        }
+
+        IEnumerable<KeyDiff> resets =
+            leftovers.Select(change => new KeyDiff(folder.RelativeKey(change.Key), change.NewValue, change.OldValue));
+        return new ApplyAsRelease(run, table, plan with { Changes = [.. plan.Changes, .. resets] }, unreleased);
+
+        bool IsManaged(ByteString key) => key.Span.StartsWith(folder.Prefix.Span) && !plan.IsIgnored(folder.RelativeKey(key));
+    }
+
+    /// <summary>Asks for confirmation, writes the draft, and starts the release.</summary>
+    /// <param name="writeDraft">Writes the planned changes to the draft, and returns the draft's revision.</param>
+    /// <param name="wait">True to wait for the release to end, and to fail if it does not complete successfully.</param>
+    public async Task RunAsync(
+        ConfirmationPrompt confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool wait, CancellationToken token)
+    {
+        ByteString[] hotfixKeys = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
+        // Combine the draft's unreleased changes and the planned changes into one net change per key, which is what readers will see.
+        ILookup<ByteString, KeyDiff> byKey = unreleased.Changes
+            .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
+        KeyDiff[] changes =
+        [
+            .. byKey.ExceptBy(hotfixKeys, static steps => steps.Key)
+                .Select(static steps => steps.First() with { NewValue = steps.Last().NewValue })
+                .Where(static change => change.OldValue != change.NewValue).OrderBy(static change => change.Key, KeyDiff.KeyComparer),
+        ];
+        List<string> notes = [.. plan.UserNotices];
+        if (byKey.Where(static steps => steps.Count() > 1).Select(static steps => steps.Key).ToArray() is [_, ..] overwrittenKeys)
+            notes.Add($"warning: this overwrites unreleased changes to {FormatKeys(table, overwrittenKeys)}");
+        if (changes.Intersect(unreleased.PreviouslyFailed).Select(static change => change.Key).ToArray() is [_, ..] failedKeys)
+            notes.Add($"warning: the same change to {FormatKeys(table, failedKeys)} has failed before");
+        if (hotfixKeys.Length > 0)
+            notes.Add($"warning: the hotfix of {FormatKeys(table, hotfixKeys)} stays until you run "
+                + $"`{table.FormatCommand("hotfix", "KEY", "--lift")}`");
+        if (!await table.ShowAndConfirmAsync(confirmation, status, changes, notes, prompt: byKey.Count > 0, token))
+            return;
+
+        // Check again: someone may have started a release while the user was reviewing the plan.
+        status = await table.RequireNoActiveReleaseAsync(token);
+        ulong revision = await writeDraft();
+        if (changes.Length == 0)
+            await run.Context.StandardError.WriteLineAsync("nothing to release: the table already matches the files");
+        else
+            status = await StartAsync(revision, token);
+        await (wait && changes.Length > 0
+            ? new ReleaseProgressPoller(run, table).PrintProgressUntilDoneAsync(status, token)
+            : table.PrintAsync(status));
+    }
+
+    private async Task<ReleaseStatus> StartAsync(ulong revision, CancellationToken token)
+    {
+        if (revision > plan.BaseState.Revision + 1)
+            throw ReleaseNotStartedError("someone else wrote to the draft after the plan was made");
+        try
+        {
+            return await table.StartReleaseAsync(new StartReleaseRequest { DraftRevision = (long)revision }, token);
+        }
+        catch (RegattaException e) when (e.Kind is not (FailureKind.OutcomeUnknown or FailureKind.Applied))
+        {
+            throw ReleaseNotStartedError(e.Message);
+        }
+    }
+
+    private CommandException ReleaseNotStartedError(string reason) => new(
+        ExitCode.Applied, $"the files are in {table.DraftTableName}, but no release was started: {reason}",
+        $"fix this and apply again, or review the draft with `{table.FormatCommand("start")}`");
+
+    private static string FormatKeys(TableReleaseClient table, ByteString[] keys) =>
+        FileApplyPlan.FormatShortList([.. keys.Select(table.RootFolder.FormatKey)]);
+}

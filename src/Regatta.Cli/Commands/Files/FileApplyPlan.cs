@@ -1,0 +1,90 @@
+using Google.Protobuf;
+using Regatta.Cli.Files;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Platform;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>
+/// The changes needed to make the keys under a prefix match a directory, or a YAML or JSON file. <c>apply</c> executes it.
+/// </summary>
+/// <param name="SourceKeys">All keys that the files define.</param>
+/// <param name="UserNotices">Messages that tell the user which keys and files the plan ignores.</param>
+internal sealed record FileApplyPlan(
+    KeyFolderSnapshot BaseState, IReadOnlyCollection<ByteString> SourceKeys, KeyDiff[] Changes, List<string> UserNotices)
+{
+    public const int MaxListedNames = 3;
+
+    /// <summary>
+    /// Tests whether a key, given without the folder's prefix, matches the ignore rules. --prune does not delete such keys.
+    /// </summary>
+    public required Func<ByteString, bool> IsIgnored { get; init; }
+
+    public static async Task<FileApplyPlan> CreateAsync(
+        RegattaClient client, string path, KeyFolder folder, bool prune, RangeRequest read, CancellationToken token)
+    {
+        List<string> notes = [];
+        (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> isIgnored) = ReadFiles(path, folder, notes, token);
+        KeyFolderSnapshot baseState = await KeyFolderSnapshot.ReadAsync(client, folder, read, token);
+        FileDiffKeyFilter filter = new(folder, isIgnored) { DefiningSource = prune ? null : (path, source.ContainsKey) };
+        return new FileApplyPlan(baseState, source.Keys, KeyDiff.Diff(filter.Filter(baseState, notes), source, prune), notes)
+        {
+            IsIgnored =
+            isIgnored
+        };
+    }
+
+    /// <summary>Reads the keys that a path defines, without the folder's prefix, and its ignore rules.</summary>
+    public static (Dictionary<ByteString, ByteString> Values, Func<ByteString, bool> IsIgnored) ReadFiles(
+        string path, KeyFolder folder, List<string> notes, CancellationToken token)
+    {
+        (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> isIgnored) = ReadSource(path, notes, token);
+        // Reject a source that has no files, or only empty placeholders such as .gitkeep. With --prune, it would delete every key.
+        if (source.All(static file => file.Key.Span is [(byte)'.', ..] && file.Value.IsEmpty))
+        {
+            throw CommandException.UsageError(
+                $"{path} defines no keys: it is empty, or has only ignored files or empty placeholders such as .gitkeep",
+                "check the path and any .regattaignore files; to delete all keys, use `regatta kv del --prefix`");
+        }
+
+        if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
+            throw CommandException.UsageError(
+                $"{path} has an entry with an empty key", "remove the entry, or add a --prefix to use as its key");
+        return (source, isIgnored);
+    }
+
+    /// <summary>Formats a shortened list, such as "a, b, c and 4 more".</summary>
+    public static string FormatShortList(IReadOnlyCollection<string> names) => FormatShortList(names, names.Count);
+
+    public static string FormatShortList(IEnumerable<string> firstNames, long count) =>
+        string.Join(", ", firstNames.Take(MaxListedNames)) + (count > MaxListedNames ? $" and {count - MaxListedNames} more" : "");
+
+    private static (Dictionary<ByteString, ByteString> Values, Func<ByteString, bool> IsIgnored) ReadSource(
+        string path, List<string> notes, CancellationToken token)
+    {
+        if (File.Exists(path))
+        {
+            notes.Add(KeyValueFileParser.UsageHint);
+            return (KeyValueFileParser.Read(path), static _ => false);
+        }
+
+        if (!Directory.Exists(path))
+            throw CommandException.UsageError($"{path} does not exist", "check the path");
+        // `regatta sync` keeps its files under a symbolic link named ..data. Do not follow that link unless the user names it, because in a
+        // malicious directory it could point anywhere.
+        if (FileSystem.CanReplaceSymlinks && SyncedDirectory.IsManagedBySync(path))
+        {
+            throw CommandException.UsageError(
+                $"{path} is managed by `regatta sync`, which keeps the files behind a symbolic link",
+                $"specify {Path.Join(path, SyncedDirectory.DataLinkName)} instead");
+        }
+
+        KeyFileTree tree = KeyFileTree.Read(path, token);
+        if (tree.IgnoredPaths.Count > 0)
+            notes.Add("ignoring files: "
+                + FormatShortList([.. tree.IgnoredPaths.Select(KeyFileTree.EscapeForDisplay).Order(StringComparer.Ordinal)]));
+        return (tree.ContentsByKey, tree.IsIgnored);
+    }
+}

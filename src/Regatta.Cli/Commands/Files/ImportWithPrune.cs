@@ -1,0 +1,168 @@
+using System.Globalization;
+using Google.Protobuf;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>
+/// <c>regatta import --prune</c>: makes a table equal to the input, and writes only the differences. See docs/design/decisions/0088.
+/// </summary>
+internal sealed class ImportWithPrune(WholeTableImport import, RegattaClient client, BulkWritePolicy policy)
+{
+    private readonly CommandInvocation _invocation = import.Run;
+
+    // A restored or recreated table can have the same mod revisions, so compares alone would not protect it.
+    public static Task RunAsync(WholeTableImport import, int concurrency, TimeSpan retryTimeout, CancellationToken token) =>
+        TableReplacementGuard.RunAsync(
+            import.Run, "the import", "run the command again to compare the input with the new content",
+            async (session, sessionAborted) =>
+            {
+                using RegattaClient client = new(import.Run.Connection with { Session = session });
+                await new ImportWithPrune(import, client, new BulkWritePolicy(import.Run.Context.Clock, retryTimeout))
+                    .PlanAndWriteDiffAsync(concurrency, sessionAborted);
+                return true;
+            },
+            token);
+
+    private async Task PlanAndWriteDiffAsync(int concurrency, CancellationToken token)
+    {
+        // Reports a missing table or right before the input is read.
+        await RetryAsync(() => ReadBarrierAsync(token), token);
+        using SortedImportRecords records = await import.ReadAndSortInputAsync(token);
+        using ImportDiffPlan plan = new(records, import.TemporaryDirectory);
+        await WithProgressAsync("comparing", records.KeyCountUpperBound, () => plan.Puts.Count + plan.UnchangedCount, () =>
+            DiffTableWithInputAsync(plan, token));
+        if (!await ConfirmAsync(plan, token))
+            return;
+
+        ImportDiffWriter writer = new(client, _invocation.TableNameUtf8, policy, concurrency);
+        long changeCount = plan.Puts.Count + plan.Deletes.Count;
+        ImportDiffFailure? failure =
+            await WithProgressAsync("writing", changeCount, () => writer.ProcessedCount, () => writer.RunAsync(plan, token));
+        if (writer.ConflictCount > 0)
+        {
+            _invocation.Warn($"skipped {AffectedKeyCount.Format(writer.ConflictCount)} that another client changed after the comparison",
+                "run the command again if the input should overwrite those changes");
+        }
+        await _invocation.PrintFieldsAsync(
+            ("created", writer.CreatedCount), ("updated", writer.UpdatedCount), ("deleted", writer.DeletedCount),
+            ("unchanged", plan.UnchangedCount), ("skipped", writer.ConflictCount + plan.SkippedLeasedKeyCount));
+        if (failure is not null)
+            throw TranslateError(failure, token);
+    }
+
+    private Task<T> WithProgressAsync<T>(string phase, long total, Func<long> getCompleted, Func<Task<T>> work) => ProgressDisplay.RunAsync(
+        _invocation.Context, total, getCompleted, () => string.Create(CultureInfo.InvariantCulture, $"{phase}: {getCompleted():N0} keys"),
+        work);
+
+    private Task RetryAsync(Func<Task> read, CancellationToken token) => policy.RetryAsync(read, _ => !token.IsCancellationRequested);
+
+    private RangeRequest CreateRangeRequest(ByteString? startKey) =>
+        new() { Table = _invocation.TableNameUtf8, Key = startKey ?? KeySelection.All.Key, RangeEnd = KeySelection.All.RangeEnd };
+
+    /// <summary>
+    /// Advances the session to the leader site's revision. A local read is then up to date, and the table need not cross between sites.
+    /// </summary>
+    private Task<RangeResponse> ReadBarrierAsync(CancellationToken token) =>
+        client.Kv.RangeAsync(new(CreateRangeRequest(null)) { Limit = 1, KeysOnly = true, Consistency = Consistency.Global }, token);
+
+    private async Task<ImportDiffPlan> DiffTableWithInputAsync(ImportDiffPlan plan, CancellationToken token)
+    {
+        await RetryAsync(() => ReadBarrierAsync(token), token);
+        for (bool isComplete = false; !isComplete;)
+            await RetryAsync(async () => isComplete = await DiffRemainingKeysAsync(plan, token), token);
+        plan.AddRemainingInput(token);
+        return plan;
+    }
+
+    /// <summary>Compares the rest of the table. A resumed scan can read a later revision, because each key has its own compare.</summary>
+    /// <returns>False if the stream broke after it had made progress.</returns>
+    private async Task<bool> DiffRemainingKeysAsync(ImportDiffPlan plan, CancellationToken token)
+    {
+        ByteString? lastKey = plan.LastComparedKey;
+        try
+        {
+            await foreach (RangeResponse page in client.Kv.IterateAsync(CreateRangeRequest(lastKey), token))
+            {
+                foreach (KeyValue stored in page.Kvs.SkipWhile(pair => pair.Key == lastKey))
+                    plan.CompareWithInput(stored, token);
+            }
+            return true;
+        }
+        catch (RegattaException) when (plan.LastComparedKey != lastKey)
+        {
+            return false;
+        }
+    }
+
+    private async Task<bool> ConfirmAsync(ImportDiffPlan plan, CancellationToken token)
+    {
+        import.ThrowIfTooManyDeletes(plan.Deletes.Count, keyCount: plan.Deletes.Count + plan.UpdateCount + plan.UnchangedCount);
+        await ThrowIfTooLargeAsync(plan.LongestKey.Line, plan.LongestKey.Bytes, valueBytes: 0, token);
+        await ThrowIfTooLargeAsync(plan.LongestValue.Line, keyBytes: 1, plan.LongestValue.Bytes, token);
+        bool hasChanges = plan.Puts.Count + plan.Deletes.Count > 0;
+        string counts =
+            $"{plan.CreateCount} to create, {plan.UpdateCount} to update, {plan.Deletes.Count} to delete, {plan.UnchangedCount} unchanged";
+        List<string> lines = [$"table {_invocation.Table}: {(hasChanges ? counts : "no changes")}"];
+        if (plan.SkippedLeasedKeyCount > 0)
+            lines.Add($"ignoring {AffectedKeyCount.Format(plan.SkippedLeasedKeyCount)} with a lease");
+        if (hasChanges)
+            lines.Add("the import is not atomic: readers see old and new values until it ends, and keys are deleted last");
+        if (hasChanges || import.Confirmation.IsDryRun(_invocation))
+            return await import.Confirmation.ConfirmAsync(_invocation, lines, "yes", token);
+        ConfirmationPrompt.PrintPlan(_invocation, lines);
+        return true;
+    }
+
+    /// <summary>Only the nodes know their size limits, so this tests them with a read-only transaction.</summary>
+    /// <param name="line">The line of a record with these sizes, or 0 if there is none.</param>
+    private async Task ThrowIfTooLargeAsync(long line, int keyBytes, int valueBytes, CancellationToken token)
+    {
+        if (line == 0)
+            return;
+        Compare compare = new() { Key = ByteString.CopyFrom(new byte[keyBytes]), Value = ByteString.CopyFrom(new byte[valueBytes]) };
+        TxnRequest probe = new() { Table = _invocation.TableNameUtf8, Consistency = Consistency.Global, Compare = { compare } };
+        try
+        {
+            await RetryAsync(() => client.Kv.TxnAsync(probe, token), token);
+        }
+        catch (RegattaException e) when (e.Reason is ErrorReasons.TooLarge or ErrorReasons.RequestTooLarge)
+        {
+            string part = valueBytes > 0 ? "value" : "key";
+            string limit = e.Reason == ErrorReasons.TooLarge ? $"limits.max-{part}-bytes" : "limits.max-request-bytes";
+            throw new CommandException(
+                ExitCode.Failed,
+                $"{import.InputName}, line {line}: the {part} has {Math.Max(keyBytes, valueBytes)} bytes, which exceeds {limit}",
+                "nothing was changed; fix the line, or raise the limit on the nodes of all sites");
+        }
+    }
+
+    private CommandException TranslateError(ImportDiffFailure failure, CancellationToken token)
+    {
+        // An interruption also ends retries, and their last error is not the cause.
+        if (token.IsCancellationRequested)
+            failure = new ImportDiffFailure(new OperationCanceledException(token), Key: null, InputLine: 0);
+        (int code, string message, _) = CliErrorPrinter.Describe(failure.Error, token);
+        string subject = failure switch
+        {
+            { InputLine: > 0 } => $"{import.InputName}, line {failure.InputLine}: ",
+            { Key: { } key } => $"cannot delete key {ByteEscaping.EscapeAndTruncate(key.Span, 80)}: ",
+            _ => "",
+        };
+        string hint = failure.Error is RegattaException { Reason: ErrorReasons.RequestTooLarge }
+            ? "a guarded write repeats its key, so raise limits.max-request-bytes, or change this key with `regatta kv`"
+            : "it is safe to run the command again";
+        // ExitCode.Applied would tell a script that the whole import took effect.
+        return new CommandException(
+            code == ExitCode.Applied ? ExitCode.OutcomeUnknown : code,
+            subject + message,
+            $"the table may have only some of the changes; {hint}");
+    }
+}

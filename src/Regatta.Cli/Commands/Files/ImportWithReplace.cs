@@ -1,0 +1,115 @@
+using System.Globalization;
+using Google.Protobuf;
+using Grpc.Core;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary><c>regatta import --replace</c>: sends the sorted input to a node, which builds a new table from it.</summary>
+/// <param name="target">The table's state and limits from before the input was read.</param>
+internal sealed class ImportWithReplace(WholeTableImport import, ReplaceResponse target)
+{
+    private const string ConfirmationWord = "replace";
+
+    private readonly CommandInvocation _invocation = import.Run;
+    private long _sentRecordCount;
+
+    public static async Task RunAsync(WholeTableImport import, CancellationToken token) =>
+        await new ImportWithReplace(import, await DryRunAsync(import.Run, token)).ReplaceAsync(token);
+
+    /// <summary>Gets every refusal that does not depend on the records, because sorting them can take minutes.</summary>
+    private static async Task<ReplaceResponse> DryRunAsync(CommandInvocation run, CancellationToken token)
+    {
+        ReplaceTable table = new() { Name = run.Table, DryRun = true, MaxDeletePercent = 100 };
+        try
+        {
+            return await run.Client.Backups.ReplaceAsync(table, AsyncEnumerable.Empty<ReplaceRecord>(), token);
+        }
+        catch (RegattaException e) when (e.Status == StatusCode.Unimplemented)
+        {
+            throw new CommandException(
+                ExitCode.Failed, "this endpoint does not support import --replace; nothing was changed",
+                "use the API port of a node that is newer than 1.0.0-rc.1, or use --prune");
+        }
+    }
+
+    private async Task ReplaceAsync(CancellationToken token)
+    {
+        ConfirmationPrompt confirmation = import.Confirmation;
+        bool isDryRun = confirmation.IsDryRun(_invocation);
+        // Ask first, so that nobody has to wait for the question.
+        if (!isDryRun)
+            await confirmation.ConfirmAsync(
+                _invocation, DescribePlan($"the records of {import.InputName}", deleteCount: null), ConfirmationWord, token);
+        using SortedImportRecords records = await import.ReadAndSortInputAsync(token);
+        ReplaceResponse reply = await SendAsync(records, isDryRun, token);
+        long? deleteCount = reply.HasDeleted ? reply.Deleted : null;
+        if (isDryRun)
+            await confirmation.ConfirmAsync(
+                _invocation, DescribePlan(AffectedKeyCount.Format(reply.Records), deleteCount), ConfirmationWord, token);
+        else
+            await _invocation.PrintFieldsAsync(("written", reply.Records), ("deleted", deleteCount), ("revision", reply.Revision));
+    }
+
+    private string[] DescribePlan(string content, long? deleteCount) => target.Incarnation == 0
+        ? [$"create table {_invocation.Table} with {content}"]
+        : [
+            $"replace the whole content of table {_invocation.Table} by {content}, at every site",
+            deleteCount is { } count
+                ? $"{AffectedKeyCount.Format(count)} will be deleted"
+                : $"up to {import.MaxDeletePercent} % of its keys may be deleted",
+            "writes made during the import will be lost; the table's history, watches, leases and locks end",
+            "to be able to undo this, run `regatta backup create` first",
+        ];
+
+    private async Task<ReplaceResponse> SendAsync(SortedImportRecords records, bool isDryRun, CancellationToken token)
+    {
+        ReplaceTable table = new()
+        {
+            Name = _invocation.Table,
+            Incarnation = target.Incarnation,
+            MaxDeletePercent = (uint)import.MaxDeletePercent,
+            DryRun = isDryRun,
+        };
+        try
+        {
+            return await ProgressDisplay.RunAsync(
+                _invocation.Context, records.KeyCountUpperBound, () => Volatile.Read(ref _sentRecordCount), Describe,
+                () => _invocation.Client.Backups.ReplaceAsync(table, ReadMessages().ToAsyncEnumerable(), token));
+        }
+        // Once the last record is sent, a broken connection is an unknown outcome instead.
+        catch (RegattaException e) when (e.Kind == FailureKind.Unreachable)
+        {
+            throw new CommandException(ExitCode.Unreachable, e.Message, "nothing was changed; run the command again");
+        }
+
+        IEnumerable<ReplaceRecord> ReadMessages()
+        {
+            foreach (ImportRecord record in records.Read())
+                yield return ToMessage(record);
+            Volatile.Write(ref _sentRecordCount, records.KeyCountUpperBound);
+        }
+
+        string Describe() => Volatile.Read(ref _sentRecordCount) is var sent && (sent < records.KeyCountUpperBound || isDryRun)
+            ? string.Create(CultureInfo.InvariantCulture, $"sending: {sent:N0} records")
+            : "installing the table at the leader site";
+    }
+
+    // The node checks the limits too, but it does not know the line.
+    private ReplaceRecord ToMessage(ImportRecord record)
+    {
+        if (record.Key.Length > target.MaxKeyBytes)
+            throw TooLargeError(record.InputLine, "key", record.Key.Length, target.MaxKeyBytes);
+        if (record.Value.Length > target.MaxValueBytes)
+            throw TooLargeError(record.InputLine, "value", record.Value.Length, target.MaxValueBytes);
+        Volatile.Write(ref _sentRecordCount, _sentRecordCount + 1);
+        return new ReplaceRecord { Key = ByteString.CopyFrom(record.Key.Span), Value = ByteString.CopyFrom(record.Value.Span) };
+    }
+
+    private CommandException TooLargeError(long line, string part, int bytes, int limit) => new(
+        ExitCode.Failed, $"{import.InputName}, line {line}: the {part} has {bytes} bytes, the limit is {limit}",
+        $"nothing was changed; fix the line, or raise limits.max-{part}-bytes on the nodes of all sites");
+}

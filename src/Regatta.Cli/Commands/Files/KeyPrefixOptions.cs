@@ -1,0 +1,40 @@
+using System.CommandLine;
+using Google.Protobuf;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>The options that select the keys for <c>apply</c>, <c>diff</c>, <c>export</c> and <c>sync</c>.</summary>
+internal sealed class KeyPrefixOptions
+{
+    private readonly ValueOption<string?> _prefixOption = new(
+        "--prefix", "PREFIX", "Select the keys that begin with this prefix. If keys stand for files, it must end with a slash.");
+
+    public KeyPrefixOptions(Command command, CommonCliOptions common)
+    {
+        command.Add(_prefixOption);
+        command.Add(common.Table);
+        common.WithClientOptions(command);
+        // Reject an empty prefix or path. Otherwise, an unset shell variable would select the whole table or the working directory.
+        command.Validators.Add(result =>
+        {
+            if (result.GetResult(_prefixOption)?.Tokens is [{ Value: "" }])
+                result.AddError("--prefix is empty; omit it to use the whole table");
+            if (result.GetResult(command.Arguments[0])?.Tokens is [{ Value: "" }])
+                result.AddError("the path is empty");
+        });
+    }
+
+    public ByteString GetPrefix(CommandInvocation run, bool escaped) =>
+        BytesArgument.Parse(run.Get(_prefixOption) ?? "", "--prefix", escaped);
+
+    /// <summary>
+    /// Returns the selected folder. The prefix must end with a slash, or <c>--prefix app --prune</c> would also delete the keys under
+    /// <c>apple/</c>.
+    /// </summary>
+    public KeyFolder GetFolder(CommandInvocation run, bool escaped = false) => run.Get(_prefixOption) is [.., not '/'] text
+        ? throw CommandException.UsageError("--prefix must end with a slash, because it stands for a directory", $"write --prefix {text}/")
+        : new KeyFolder(run.TableNameUtf8, GetPrefix(run, escaped));
+}

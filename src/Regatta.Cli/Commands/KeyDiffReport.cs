@@ -1,0 +1,49 @@
+using System.Text;
+using Regatta.Cli.Files;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>Prints a list of changes as a diff. With --output, prints only each key and the kind of change.</summary>
+internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IReadOnlyList<KeyDiff> changes)
+{
+    public static string[] OutputColumns { get; } = ["change", "key"];
+
+    public string ChangeCountsText => changes.Count == 0 ? "no changes" : FormatChangeCounts(kind => Count(kind));
+
+    public IEnumerable<object[]> Rows =>
+        changes.Select(change => (object[])[change.Kind.ToString().ToLowerInvariant(), folder.FullKey(change.Key)]);
+
+    public static string FormatChangeCounts(Func<ChangeKind, long> count) =>
+        $"{count(ChangeKind.Create)} to create, {count(ChangeKind.Update)} to update, {count(ChangeKind.Delete)} to delete";
+
+    public Task PrintAsync() => run.HasOutputFormat
+        ? run.PrintRowsAsync(OutputColumns, Rows)
+        : run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(FormatDiff(run.Context.OutputIsTerminal), output));
+
+    /// <summary>Shows the changes and the plan, and asks for confirmation if <paramref name="prompt"/> is set.</summary>
+    /// <returns>True if the caller should make the changes, or false for a dry run.</returns>
+    public async Task<bool> ConfirmAsync(ConfirmationPrompt confirmation, IEnumerable<string> plan, bool prompt, CancellationToken token)
+    {
+        if (confirmation.IsDryRun(run))
+        {
+            await PrintAsync();
+        }
+        else
+        {
+            await run.Context.StandardError.WriteAsync(FormatDiff(run.Context.ErrorIsTerminal));
+            if (prompt)
+                return await confirmation.ConfirmAsync(run, plan, "yes", token);
+        }
+
+        ConfirmationPrompt.PrintPlan(run, plan);
+        return !confirmation.IsDryRun(run);
+    }
+
+    public Task PrintResultAsync(ulong revision) => run.PrintFieldsAsync(("revision", revision),
+        ("created", Count(ChangeKind.Create)), ("updated", Count(ChangeKind.Update)), ("deleted", Count(ChangeKind.Delete)));
+
+    private int Count(ChangeKind kind) => changes.Count(change => change.Kind == kind);
+
+    private string FormatDiff(bool isTerminal) =>
+        DiffText.Format(folder, changes, withValues: !run.HasOutputFormat, withColors: isTerminal && !run.Context.IsColorDisabled);
+}

@@ -1,0 +1,67 @@
+using System.Globalization;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>A value in a plan file. Reading it as the wrong type throws a <see cref="CommandException"/> with the file and line.</summary>
+/// <param name="Name">The name of the value in error messages.</param>
+internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
+{
+    public uint Line => (uint)Node.Line;
+
+    public IEnumerable<ReleasePlanYamlField> Entries => Node is ConfigMap map
+        ? map.Entries.Select(static entry => new ReleasePlanYamlField(entry.Key, entry.Value))
+        : throw TypeError("a map", "{ name: value }");
+
+    private string? Scalar => (Node as ConfigScalar)?.Text;
+
+    public ReleasePlanYamlField? this[string field] => Entries.FirstOrDefault(entry => entry.Name == field);
+
+    public void ThrowOnUnknownFields(params string[] fields)
+    {
+        string hint = "the valid fields are " + string.Join(", ", fields);
+        if (Node is not ConfigMap)
+            throw CreateError($"{Name} must be a map", hint);
+        if (Entries.FirstOrDefault(entry => !fields.Contains(entry.Name)) is { } unknown)
+            throw unknown.CreateError($"unknown field {unknown.Name} in {Name}{TypoSuggestions.DidYouMean(unknown.Name, fields)}", hint);
+    }
+
+    public ReleasePlanYamlField GetRequired(string field) =>
+        this[field] ?? throw CreateError($"{Name} has no {field} field", $"add `{field}: ...`");
+
+    public IEnumerable<ReleasePlanYamlField> GetItems(string field, string itemName) => this[field] switch
+    {
+        null => [],
+        { Node: ConfigList list } => list.Items.Select(item => new ReleasePlanYamlField(itemName, item)),
+        var other => throw other.TypeError("a list", $"[{other.Scalar ?? "first, second"}]"),
+    };
+
+    public string AsText() => Scalar ?? throw CreateError($"{Name} must be a string", "put its value in quotes");
+
+    public bool AsBoolean() => bool.TryParse(Scalar, out bool value) ? value : throw TypeError("true or false", "true");
+
+    public uint AsCount() => ParseNumber(Scalar) ?? throw TypeError("a whole number", "2");
+
+    public double AsNumber() => double.TryParse(Scalar, NumberStyles.Float, CultureInfo.InvariantCulture, out double value)
+        ? value
+        : throw TypeError("a number", "0.01");
+
+    public uint AsPercent() =>
+        (Scalar is [.. var digits, '%'] ? ParseNumber(digits) : null) ?? throw TypeError("a whole percentage", "20%");
+
+    public ulong AsMilliseconds() => DurationArgument.TryParse(Scalar ?? "", TimeSpan.Zero, TimeSpan.FromDays(365), out TimeSpan value)
+        ? (ulong)Math.Round(value.TotalMilliseconds)
+        : throw TypeError("a duration in ms, s, m or h", "10m");
+
+    public CommandException CreateError(string problem, string hint) =>
+        CommandException.UsageError($"{Node.SourceLocation}: {KeyFileTree.EscapeForDisplay(problem)}", KeyFileTree.EscapeForDisplay(hint));
+
+    private static uint? ParseNumber(string? text) =>
+        uint.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out uint number) ? number : null;
+
+    private CommandException TypeError(string type, string example) =>
+        CreateError($"{Name} must be {type}", $"for example, `{Name}: {example}`");
+}

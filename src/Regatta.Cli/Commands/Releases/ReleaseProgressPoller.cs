@@ -1,0 +1,96 @@
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+using State = Regatta.Protocol.V1Ext.Release.Types.State;
+
+namespace Regatta.Cli.Commands.Releases;
+
+internal sealed class ReleaseProgressPoller(CommandInvocation run, TableReleaseClient table)
+{
+    private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
+
+    /// <summary>Prints the progress of the latest release until it ends or is stuck.</summary>
+    /// <exception cref="CommandException">The release did not complete.</exception>
+    public async Task PrintProgressUntilDoneAsync(ReleaseStatus status, CancellationToken token)
+    {
+        // Track the release by its ID, because it may end and another may start between two polls.
+        long id = ReleaseStatusView.GetLatestRelease(status).Id;
+        OutputFormat format = run.GetFormat(OutputFormat.Table);
+        bool shouldRedraw = format == OutputFormat.Table && run.Context.OutputIsTerminal;
+        ReleaseStatus? previous = null;
+        while (status.Release == id && !status.IsStuck)
+        {
+            // JSON output must be a single document, so it contains only the final status.
+            if (shouldRedraw || (format != OutputFormat.Json && GetProgressKey(status) != GetProgressKey(previous)))
+                await ShowAsync();
+            (previous, status) = (status, await PollAsync(status, token));
+        }
+
+        await ShowAsync();
+        if (status.Release == id)
+            throw new CommandException(
+                ExitCode.Stuck, $"release {id} is stuck", $"run `{table.FormatCommand("status")}` to see why, and how to end the release");
+        State? outcome = status.Releases.FirstOrDefault(release => release.Id == id)?.State;
+        if (outcome != State.Completed)
+            throw new CommandException(
+                ExitCode.Failed,
+                $"release {id} was {(outcome == State.Aborted ? "aborted" : "lost or replaced before it completed")}; "
+                + (outcome == State.Aborted ? "" : "a forced promotion can cause this; ") + $"see `{table.FormatCommand("status")}`");
+
+        // The parts of the status that trigger a reprint when they change. Not used if the screen is redrawn after every poll.
+        static (long?, ReleaseVerdict?) GetProgressKey(ReleaseStatus? snapshot) =>
+            (snapshot?.Log[^1].Sequence, snapshot?.Judgement?.Verdict);
+
+        async Task ShowAsync()
+        {
+            await run.ClearScreenAsync();
+            await table.PrintAsync(status);
+        }
+    }
+
+    /// <summary>
+    /// Waits until the release in progress ends or gets stuck, so that <c>regatta apply</c> can start its own. Does not wait for a release
+    /// that starts later, because that one might contain newer files, which <c>apply</c> would then overwrite.
+    /// </summary>
+    public async Task WaitForActiveReleaseAsync(CancellationToken token)
+    {
+        ReleaseStatus status = await table.GetStatusAsync(token);
+        long id = status.Release;
+        if (id == 0)
+            return;
+        await run.Context.StandardError.WriteLineAsync($"waiting for release {id}, which is still in progress");
+        while (status.Release == id && !status.IsStuck)
+            status = await PollAsync(status, token);
+    }
+
+    /// <summary>
+    /// Polls for the next status. If the nodes are unreachable, keeps retrying until the release's last known deadline, because a release
+    /// survives elections and restarts.
+    /// </summary>
+    private async Task<ReleaseStatus> PollAsync(ReleaseStatus last, CancellationToken token)
+    {
+        for (bool hasWarned = false; ;)
+        {
+            await Task.Delay(PollInterval, run.Context.Clock, token);
+            try
+            {
+                // Ignore an older status: a lagging follower site may not know yet that the release has started.
+                if (await table.GetStatusAsync(token) is var status && status.Revision >= last.Revision)
+                    return status;
+            }
+            catch (RegattaException e) when (e.Kind is FailureKind.Unreachable or FailureKind.TimedOut)
+            {
+                if (!hasWarned)
+                    run.Warn(e.Message, "retrying until the release's deadline");
+                hasWarned = true;
+            }
+
+            if (run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds() >= last.DeadlineMs)
+                throw new CommandException(
+                    ExitCode.OutcomeUnknown,
+                    $"the outcome of release {last.Release} is unknown: no node reported a current status before the release's deadline; "
+                    + $"check with `{table.FormatCommand("status")}`");
+        }
+    }
+}

@@ -1,0 +1,15 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>Formats the status of a release plan's webhook. The status is null if the plan has no webhook.</summary>
+internal static class ReleaseWebhookStatusView
+{
+    public static (string, object?)[]? ToFields(WebhookStatus? webhook) => webhook is null
+        ? null
+        : [("pending", webhook.Pending), ("dropped", webhook.Dropped), ("problem", webhook.Problem.Length > 0 ? webhook.Problem : null)];
+
+    public static string DescribeProblems(WebhookStatus? webhook) => webhook is null or { Problem: "", Dropped: 0 }
+        ? ""
+        : $"{webhook.Pending} events pending, {webhook.Dropped} dropped" + (webhook.Problem.Length > 0 ? $"; {webhook.Problem}" : "");
+}

@@ -1,0 +1,123 @@
+using Google.Protobuf;
+using Regatta.Cli.Files;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+using Regatta.Security;
+
+namespace Regatta.Cli.Commands.Releases;
+
+/// <summary>The changes of a release, combined from all pages of a <see cref="ReleaseDiff"/>.</summary>
+/// <param name="PreviouslyFailed">The changes that were also part of an earlier release that was aborted or rolled back.</param>
+/// <param name="Summary">The first page, which has the fields that describe the whole diff.</param>
+internal sealed record ReleaseChanges(IReadOnlyList<KeyDiff> Changes, IReadOnlyList<KeyDiff> PreviouslyFailed, ReleaseDiff Summary)
+{
+    public IEnumerable<string> UserNotices => Summary.Warnings.Select(static text => "warning: " + text)
+        .Concat(Summary.Violations.Select(static text => "guard violated: " + text)).Select(KeyFileTree.EscapeForDisplay);
+}
+
+/// <summary>
+/// Helpers for commands that work on a staged table. They call the release API and build commands to suggest to the user.
+/// </summary>
+internal sealed class TableReleaseClient(CommandInvocation run, string name)
+{
+    private const string DraftSuffix = "@draft";
+
+    /// <summary>A long timeout, because the server reads the whole table and its draft to compare them.</summary>
+    private static readonly TimeSpan DraftDiffTimeout = TimeSpan.FromMinutes(1);
+
+    public string TableName => name;
+
+    public string DraftTableName => name + DraftSuffix;
+
+    public KeyFolder RootFolder => new(ByteString.CopyFromUtf8(name), ByteString.Empty);
+
+    public string ResetDraftCommandLine =>
+        $"regatta table revert {UntrustedText.ShellQuote(DraftTableName)} --like "
+        + $"{UntrustedText.ShellQuote(name)}{run.Hints.CurrentFlagsText}";
+
+    public static Positional<string> CreateTableArgument() => new("TABLE", "Name of the table, without @draft.");
+
+    /// <summary>Returns the staged table if --table names its draft (TABLE@draft), and null otherwise.</summary>
+    public static TableReleaseClient? FromDraftOption(CommandInvocation run) =>
+        run.Table.EndsWith(DraftSuffix, StringComparison.Ordinal) ? new(run, run.Table[..^DraftSuffix.Length]) : null;
+
+    public string FormatCommand(string verb, params string[] options) =>
+        string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(UntrustedText.ShellQuote)]) + run.Hints.CurrentFlagsText;
+
+    public Task<ReleaseStatus> GetStatusAsync(CancellationToken token) =>
+        run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);
+
+    /// <exception cref="CommandException">A release is in progress.</exception>
+    public async Task<ReleaseStatus> RequireNoActiveReleaseAsync(CancellationToken token)
+    {
+        ReleaseStatus status = await GetStatusAsync(token);
+        return GetInProgressError(status) is { } error ? throw error : status;
+    }
+
+    public CommandException? GetInProgressError(ReleaseStatus status) => status.Release == 0 ? null : new CommandException(
+        ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
+        $"wait for it with `{FormatCommand("status", "--watch")}`, or run `{FormatCommand("abort")}`");
+
+    /// <param name="request">The release or rollback whose changes to list. An empty request lists the draft's unreleased changes.</param>
+    public async Task<ReleaseChanges> DiffAsync(ReleaseDiffRequest request, CancellationToken token)
+    {
+        using RegattaClient client = LongTimeoutClientFactory.Create(run, DraftDiffTimeout);
+        List<ReleaseDiff> pages = [];
+        do
+        {
+            ByteString after = pages is [.., var last] ? last.Changes[^1].Key : ByteString.Empty;
+            pages.Add(await client.Releases.DiffAsync(new ReleaseDiffRequest(request) { Table = name, AfterKey = after }, token));
+            if (pages[^1].DraftRevision != pages[0].DraftRevision)
+                throw DraftChangedError();
+        }
+        while (pages[^1].More);
+
+        ValueChange[] changes = [.. pages.SelectMany(static page => page.Changes)];
+        return new ReleaseChanges(
+            [.. changes.Select(ToChange)], [.. changes.Where(static change => change.HasFailed).Select(ToChange)], pages[0]);
+
+        static KeyDiff ToChange(ValueChange change) =>
+            new(change.Key, change.HasBefore ? change.Before : null, change.HasAfter ? change.After : null);
+    }
+
+    public CommandException DraftChangedError() =>
+        new(ExitCode.Failed, $"{DraftTableName} changed while it was being read", "run the command again");
+
+    /// <summary>Shows a release that is about to start, and asks for confirmation if <paramref name="prompt"/> is set.</summary>
+    /// <returns>False for a dry run.</returns>
+    public Task<bool> ShowAndConfirmAsync(
+        ConfirmationPrompt confirmation, ReleaseStatus status, IReadOnlyList<KeyDiff> changes, IEnumerable<string> notes, bool prompt,
+        CancellationToken token)
+    {
+        KeyDiffReport report = new(run, RootFolder, changes);
+        string[] plan =
+        [
+            $"table {name}: {report.ChangeCountsText}",
+            "rings: " + string.Join(", then ", status.Plan.Rings.Select(static ring => ring.Name)),
+            .. status.Hotfixes.Select(static fix => fix.Key).Intersect(changes.Select(static change => change.Key))
+                .Select(key => $"warning: this replaces the lifted hotfix of {RootFolder.FormatKey(key)}"),
+            .. notes,
+        ];
+        return report.ConfirmAsync(confirmation, plan, prompt, token);
+    }
+
+    public async Task<ReleaseStatus> StartReleaseAsync(StartReleaseRequest request, CancellationToken token)
+    {
+        using RegattaClient client = LongTimeoutClientFactory.Create(run, DraftDiffTimeout);
+        return await client.Releases.StartAsync(new StartReleaseRequest(request) { Table = name }, token);
+    }
+
+    public Task PrintAsync(ReleaseStatus status)
+    {
+        ReleaseStatusView view = new(status, this, run.Context.Clock.GetUtcNow());
+        return run.GetFormat(OutputFormat.Table) switch
+        {
+            OutputFormat.Table => run.Context.PrintAsync(view.WriteScreen),
+            OutputFormat.Simple => run.PrintFieldsAsync(view.Fields),
+            _ => run.PrintFieldsAsync(view.JsonFields),
+        };
+    }
+}

@@ -1,0 +1,76 @@
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>
+/// Keeps a command that changes "this site" at one site. Without it, failover could carry the command to an endpoint of another site.
+/// </summary>
+/// <param name="Endpoints">The endpoints that answered as nodes of the site.</param>
+internal sealed record SingleSiteEndpoints(SiteReport Site, Endpoint[] Endpoints)
+{
+    /// <summary>Asks every endpoint for its site.</summary>
+    /// <exception cref="CommandException">The endpoints belong to several sites, or may do so.</exception>
+    /// <exception cref="RegattaException">No endpoint names its site.</exception>
+    public static async Task<SingleSiteEndpoints> FindAsync(ClientOptions connection, CancellationToken token)
+    {
+        EndpointSiteLookup[] responses =
+            await Task.WhenAll(connection.Endpoints.Distinct().Select(endpoint => QuerySiteAsync(connection, endpoint, token)));
+        SingleSiteEndpoints[] sites =
+        [
+            .. responses.Where(static response => response.Site is not null).GroupBy(static response => response.Site!.Id)
+                .Select(static site => new SingleSiteEndpoints(site.First().Site!, [.. site.Select(static response => response.Endpoint)])),
+        ];
+        if (sites.Length == 0)
+            throw responses.Select(static response => response.Error!).OrderBy(CliErrorPrinter.IsConnectionError).First();
+        if (sites is not [var pin])
+        {
+            string siteList = string.Join(", ", sites.Select(static site => $"{site.Endpoints[0]} is in {site.Site.Name}"));
+            throw CommandException.UsageError(
+                $"the endpoints belong to several sites: {siteList}; nothing was changed",
+                "list only the nodes of one site in --endpoints");
+        }
+
+        if (responses.TakeWhile(static response => response.Site is null).ToArray() is [_, ..] skipped)
+            await pin.ThrowIfOutsideSiteAsync(skipped, connection, token);
+        return pin;
+    }
+
+    /// <summary>Restricts a connection to the site. Nodes check the id too, because one address can lead to several sites.</summary>
+    public ClientOptions RestrictToSite(ClientOptions connection) => connection with { Endpoints = Endpoints, SiteId = Site.Id };
+
+    private static async Task<EndpointSiteLookup> QuerySiteAsync(ClientOptions connection, Endpoint endpoint, CancellationToken token)
+    {
+        using RegattaClient client = new(connection with { Endpoints = [endpoint] });
+        try
+        {
+            return new EndpointSiteLookup(endpoint, (await client.Site.SitesAsync(token)).Sites[0], Error: null);
+        }
+        catch (RegattaException e)
+        {
+            return new EndpointSiteLookup(endpoint, Site: null, e);
+        }
+    }
+
+    // The operator means the site of the first endpoint. So each endpoint that was skipped must be explained by a node of this site: one
+    // that advertises that address, or one that is down, whose address its peers do not know.
+    private async Task ThrowIfOutsideSiteAsync(EndpointSiteLookup[] skipped, ClientOptions connection, CancellationToken token)
+    {
+        using RegattaClient client = new(RestrictToSite(connection));
+        IList<Member> members = (await client.Cluster.MembersAsync(token)).Members;
+        string[] advertisedUrls = [.. members.SelectMany(static member => member.ClientURLs)];
+        EndpointSiteLookup[] unknown =
+            [.. skipped.Where(response => !advertisedUrls.Any(url => url.EndsWith($"//{response.Endpoint}", StringComparison.Ordinal)))];
+        if (unknown.Length > members.Count(static member => member.ClientURLs.Count == 0))
+        {
+            throw new CommandException(
+                ExitCode.Unreachable,
+                $"cannot tell whether {unknown[0].Endpoint} is a node of {Site.Name}: {unknown[0].Error!.Message}; nothing was changed",
+                $"if you mean {Site.Name}, put {Endpoints[0]} first in --endpoints");
+        }
+    }
+
+    private sealed record EndpointSiteLookup(Endpoint Endpoint, SiteReport? Site, RegattaException? Error);
+}

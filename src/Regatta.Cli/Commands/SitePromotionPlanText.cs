@@ -1,0 +1,68 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+internal static class SitePromotionPlanText
+{
+    public static string[] DescribeNewEpoch(string site) =>
+    [
+        $"{site} is the leader site already, and begins a new epoch",
+        "every table gets a history break: watches end as compacted, and leases are revoked",
+        "follower sites give up the writes, tables, grants and witnesses that this site lacks; `regatta site surplus` lists the writes",
+    ];
+
+    public static string[] Describe(PromotionPlan plan, string site) =>
+    [
+        $"this site ({site}) becomes the leader site; all other sites follow it",
+        .. plan.Sites.Select(DescribeSite),
+        DescribeTable("the catalogue (tables and access rules)", plan.Tables[0], isCatalogue: true),
+        .. plan.Tables.Skip(1).Select(static table => table.Missing.Length > 0
+            ? $"table {table.Name} is missing: {table.Missing}. If you give it up, it is removed, and sites that have a copy quarantine it"
+            : DescribeTable($"table {table.Name}", table, isCatalogue: false)),
+        "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",
+    ];
+
+    public static string[] DescribeWitnesses(PromotionPlan plan, bool areRemoved) => string.Join(", ", plan.Witnesses) switch
+    {
+        "" when !areRemoved => [],
+        _ when areRemoved =>
+        [
+            "the witnesses are not asked, and are removed; name new ones with `regatta site witnesses`",
+            "this gives up the guarantee of one leader site: another site that leads accepts writes until it hears of this promotion",
+        ],
+        var names => [$"a majority of the witnesses ({names}) answers; they stop any other leader site before this one accepts writes"],
+    };
+
+    public static string[] DescribeTakeoverFromGoRegatta(PromotionPlan plan, string site) =>
+    [
+        .. plan.Tables.Select(static table => table.Missing.Length > 0
+            ? $"table {table.Name} is missing: {table.Missing}"
+            : $"table {table.Name}: all {table.EqualKeys} keys and values are equal at both sites at revision {table.Revision}"),
+        $"this site ({site}) becomes the leader site; writes through it wait for a few seconds, and none is lost",
+        "Go Regatta keeps accepting writes: those that reach it afterwards, from its clients or its other follower sites, are lost",
+        "revisions jump, watches end with a compaction error, and follower sites that run Go Regatta fetch all tables again",
+    ];
+
+    private static string DescribeSite(AskedSite site) => site switch
+    {
+        { Problem.Length: > 0 } => $"site {site.Name}: {site.Problem}; writes that exist only there will be discarded",
+        { Leads: true } => $"site {site.Name} answers and still leads; if it accepts writes, omit --force to lose none of them",
+        _ => $"site {site.Name} answers",
+    };
+
+    private static string DescribeTable(string subject, PlannedTable table, bool isCatalogue)
+    {
+        string localChanges = isCatalogue
+            ? "the promotion is refused if this site has changes that the other lacks"
+            : "changes that exist only at this site will be discarded";
+        string catchUpText = table.BestSite.Length > 0 ? $", and first fetches up to {table.BestRevision} from site {table.BestSite}" : "";
+        string localText = table.GivesUpOwn ? $", which has followed a later leader site; {localChanges}" : "";
+        string lossText = table.FormerLeaderRevision > table.BestRevision
+            ? $"; revisions {table.BestRevision + 1} to {table.FormerLeaderRevision} are lost"
+            : "";
+        string stalenessText = isCatalogue ? ""
+            : table.HasStalenessMs ? $"; writes of the last {(table.StalenessMs / 1000) + 1} s may be lost"
+            : "; its age is unknown";
+        return $"{subject}: this site has revision {table.Revision}{catchUpText}{localText}{lossText}{stalenessText}";
+    }
+}

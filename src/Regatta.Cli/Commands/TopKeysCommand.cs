@@ -1,0 +1,42 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta top</c>: shows the busiest tables and keys of a site, estimated from a sample of recent calls.</summary>
+internal static class TopKeysCommand
+{
+    private static readonly string[] OutputColumns = ["table", "key", "reads_per_s", "writes_per_s"];
+
+    public static Command Create(CommonCliOptions common)
+    {
+        Flag once = new("--once", "Print once and exit, instead of refreshing every second.");
+        ValueOption<int> count = new("--limit", "N", "Number of keys to show.", defaultValue: 20) { Aliases = { "-n" } };
+        Command command = new(
+            "top",
+            "Show a site's busiest tables and keys, estimated from a sample of the last few seconds. Rows without a key are table totals. "
+                + "Requests to the etcd API are not counted.")
+        {
+            once, count,
+        };
+        return common.SetAction(common.WithClientOptions(command), (run, token) => run.Get(once)
+            ? ShowAsync(run, run.Get(count), clearScreen: false, token)
+            : run.RepeatUntilInterruptedAsync(() => ShowAsync(run, run.Get(count), run.Context.OutputIsTerminal, token), token));
+    }
+
+    private static async Task ShowAsync(CommandInvocation run, int count, bool clearScreen, CancellationToken token)
+    {
+        HotKeysResponse reply = await run.Client.Site.HotKeysAsync(token);
+        if (clearScreen)
+            await run.Context.PrintAsync(static output => output.WriteRaw("\x1b[H\x1b[J"u8, newLine: false));
+        await run.PrintRowsAsync(OutputColumns, reply.Tables.Concat(reply.Keys.Take(count)).Select(ToRow));
+    }
+
+    private static object?[] ToRow(HotKey key) =>
+    [
+        key.Table, key.Key.IsEmpty ? null : ByteEscaping.Escape(key.Key.Span), (long)Math.Round(key.ReadsPerSecond),
+        (long)Math.Round(key.WritesPerSecond),
+    ];
+}

@@ -1,0 +1,75 @@
+using System.CommandLine;
+using System.CommandLine.Parsing;
+using System.Globalization;
+using Google.Protobuf;
+using Regatta.Cli.Commands;
+using Regatta.Cli.Commands.Kv;
+using Regatta.Cli.Running;
+using Regatta.Client;
+
+namespace Regatta.Cli.Completion;
+
+/// <summary>Completes the names of tables and keys by asking a node. The command-line library completes everything else.</summary>
+internal sealed class TableAndKeyCompleter(RootCommand root, ParserConfiguration parser, CommonCliOptions common, CommandContext context)
+{
+    private const string SuggestDirectivePrefix = "[suggest:";
+    private const int MaxSuggestions = 1000;
+
+    /// <summary>
+    /// A marker inserted into the command line at the cursor, to find the word being completed. Real arguments never contain it.
+    /// </summary>
+    private const string CursorMarker = "\0";
+
+    /// <summary>Prints the table names or keys that complete the word at the cursor.</summary>
+    /// <param name="arguments">The arguments from the completion script: <c>[suggest:POSITION]</c> and the command line.</param>
+    /// <returns>False if this is not a request to complete a table name or a key.</returns>
+    public async Task<bool> TryPrintAsync(string[] arguments, CancellationToken token)
+    {
+        if (arguments is not [[.., ']'] directive, var line] || !directive.StartsWith(SuggestDirectivePrefix, StringComparison.Ordinal)
+            || !int.TryParse(
+                directive[SuggestDirectivePrefix.Length..^1], NumberStyles.None, CultureInfo.InvariantCulture, out int position))
+            return false;
+        string[] words = [.. CommandLineParser.SplitCommandLine(line.Insert(Math.Min(position, line.Length), CursorMarker))];
+        ParseResult parsed = root.Parse(words is [var program, ..] && Path.GetFileName(program) == "regatta" ? words[1..] : words, parser);
+        if (FindSymbolAtCursor(parsed.RootCommandResult) is not var (symbol, prefix) || prefix.StartsWith('-')
+            || !(IsTableArgument(symbol) || IsKeyArgument(symbol)))
+            return false;
+
+        // Use the saved token without renewing it, because tab completion must not wait for the identity provider.
+        Func<string>? idToken = common.FindSignIn(parsed) is { } signIn ? () => signIn.IdToken : null;
+        using CommandInvocation run = new(parsed, common, context) { IdTokenProvider = idToken };
+        RegattaClient client = run.Client;
+        // The `release` commands take only plain table names, so do not suggest TABLE@draft or TABLE@RING for them.
+        bool isRelease = parsed.CommandResult.Parent is CommandResult { Command.Name: "release" };
+        string tableName = parsed.CommandResult.Children.OfType<ArgumentResult>()
+            .FirstOrDefault(static argument => argument.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : run.Table;
+        IEnumerable<string> names = IsTableArgument(symbol)
+            ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
+                .Where(name => !isRelease || !name.Contains('@', StringComparison.Ordinal))
+            : await KvListCommand.ListChildrenAsync(
+                client, new() { Table = ByteString.CopyFromUtf8(tableName) }, ByteString.CopyFromUtf8(prefix), token)
+                .Take(MaxSuggestions).Select(static key => key.ToStringUtf8()).ToListAsync(token);
+        foreach (string name in names.Where(name => name.StartsWith(prefix, StringComparison.Ordinal) && IsSafeToSuggest(name)))
+            await context.PrintLineAsync(name);
+        return true;
+    }
+
+    /// <summary>
+    /// Rejects names that look like options or could control the terminal. Other users choose the names, so they are untrusted.
+    /// </summary>
+    private static bool IsSafeToSuggest(string name) => !name.StartsWith('-') && !name.Any(static c => char.IsControl(c) || c == '\uFFFD');
+
+    private static (SymbolResult Symbol, string Prefix)? FindSymbolAtCursor(SymbolResult result) => result is CommandResult command
+        ? command.Children.Select(FindSymbolAtCursor).FirstOrDefault(static match => match is not null)
+        : result.Tokens.FirstOrDefault(static token => token.Value.Contains(CursorMarker, StringComparison.Ordinal)) is { } word
+            ? (result, word.Value.Split(CursorMarker)[0])
+            : null;
+
+    private static bool IsKeyArgument(SymbolResult symbol) => symbol
+        is ArgumentResult { Argument.Name: "KEY" or "FOLDER" or "RANGE_END" }
+        or OptionResult { Option.HelpName: "KEY" or "PREFIX" };
+
+    private static bool IsTableArgument(SymbolResult symbol) => symbol
+        is OptionResult { Option.HelpName: "TABLE" }
+        or ArgumentResult { Argument.Name: "TABLE", Parent: CommandResult { Command.Name: not "create" } };
+}

@@ -1,0 +1,55 @@
+using System.CommandLine;
+using System.CommandLine.Parsing;
+using Regatta.Cli.Input;
+using Regatta.Cli.Settings;
+using Regatta.Node.Options;
+
+namespace Regatta.Cli.Nodes;
+
+/// <summary>Adds a command-line flag for each node option to a command, and reads the flags that the user has set.</summary>
+internal sealed class NodeConfigFlags
+{
+    /// <summary>The options that --help lists: those needed to run secure sites with backups. Keep this to at most 20.</summary>
+    private static readonly string[] ShortHelpOptionNames =
+    [
+        "data-dir", "site-name", "log-level", "tables.names", "backup.storage",
+        "api.address", "rest.address", "etcd.listen", "replication.address", "replication.leader-address", "join",
+        "raft.node-id", "raft.address", "raft.initial-members",
+        "tls.cert", "tls.key", "tls.ca", "insecure", "access.oidc-issuer", "access.oidc-client-id",
+    ];
+
+    private readonly (OptionDefinition Definition, NodeConfigFlag Flag)[] _flags;
+
+    public NodeConfigFlags(Command command)
+    {
+        _flags = [.. OptionCatalog.All.Select(definition => (definition, CreateFlag(definition)))];
+        foreach ((_, NodeConfigFlag flag) in _flags)
+            command.Add(flag);
+    }
+
+    public SettingsLayer Read(ParseResult parsed) => new(
+        [
+            .. _flags
+                .Where(flag => parsed.GetResult(flag.Flag) is OptionResult { Implicit: false })
+                .Select(flag => new RawNodeSetting(flag.Definition.Name, parsed.GetValue(flag.Flag) ?? "true", "flag " + flag.Flag.Name)),
+        ],
+        []);
+
+    private static NodeConfigFlag CreateFlag(OptionDefinition definition) => new(
+        "--" + definition.Name, definition.Alias is { } alias ? ["--" + alias] : [])
+    {
+        IsAdvanced = !ShortHelpOptionNames.Contains(definition.Name),
+        Description = Describe(definition),
+        HelpName = definition.Type == "flag" ? "[true|false]" : definition.Type.ToUpperInvariant(),
+        // A flag without a value means true.
+        Arity = definition.Type == "flag" ? ArgumentArity.ZeroOrOne : ArgumentArity.ExactlyOne,
+    };
+
+    private static string Describe(OptionDefinition definition)
+    {
+        string range =
+            definition.Range.Length == 0 ? "" : $" {definition.Range}{(definition.Unit.Length > 0 ? " " + definition.Unit : "")}.";
+        string defaultText = definition.Default.Length == 0 ? "" : $" [default: {definition.Default}]";
+        return definition.Description + range + defaultText;
+    }
+}

@@ -1,0 +1,83 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+using Regatta.Node.Options;
+using Regatta.Storage.DataDirectory;
+
+namespace Regatta.Cli.Nodes;
+
+/// <summary><c>regatta leader</c> and <c>regatta follower</c>: run one node in the foreground.</summary>
+internal static class RunNodeCommand
+{
+    public const string LeaderCommandName = "leader";
+
+    public const string FollowerCommandName = "follower";
+
+    private const string PrecedenceHelp =
+        "In order of precedence, settings come from flags, environment variables, the configuration file and defaults.";
+
+    /// <summary>
+    /// Creates the command with only its name and description. This avoids the slow load of the server assembly, which is needed to build
+    /// the command's options.
+    /// </summary>
+    public static Command CreateWithoutOptions(string name) => new(name, name == LeaderCommandName
+        ? "Run a node of the leader site in the foreground until it receives Ctrl-C or SIGTERM. " + PrecedenceHelp
+        : "Run a node of a follower site in the foreground until it receives Ctrl-C or SIGTERM. The node replicates from the leader site "
+            + "at replication.leader-address. " + PrecedenceHelp);
+
+    public static Command Create(string name, CommandContext context)
+    {
+        NodeOptions defaults = MemoryBudgets.ScaleToMemory(
+            new() { Role = name == LeaderCommandName ? NodeRole.Leader : NodeRole.Follower },
+            GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
+        ValueOption<string?> config = new(
+            "--config", "FILE", "Configuration file in YAML (.yaml, .yml) or JSON (.json). You can also set REGATTA_CONFIG.");
+        Flag print = new("--print-config", "Print the effective value and source of every option as YAML, then exit.");
+        Command command = CreateWithoutOptions(name);
+        command.Add(config);
+        command.Add(print);
+        NodeConfigFlags flags = new(command);
+        command.SetAction((parsed, token) =>
+        {
+            return parsed.GetValue(print)
+                ? PrintSettingsAsync(name, ReadSettings(), context)
+                : RunAsync(name, ReadSettings, context, token);
+
+            EffectiveSettings ReadSettings() => EffectiveSettings.Resolve(
+                defaults, ReadConfigFile(parsed.GetValue(config), context), EnvironmentSettings.Read(context.Environment),
+                flags.Read(parsed));
+        });
+        return command;
+    }
+
+    private static SettingsLayer ReadConfigFile(string? flag, CommandContext context) =>
+        (flag ?? context.Environment.GetValueOrDefault("REGATTA_CONFIG")) is { Length: > 0 } path
+            ? NodeConfigFileReader.Read(path)
+            : SettingsLayer.Empty;
+
+    private static async Task<int> PrintSettingsAsync(string name, EffectiveSettings settings, CommandContext context)
+    {
+        await context.PrintLineAsync(ConfigPrinter.Print(settings).TrimEnd('\n'));
+        return ReportErrors(name, settings, context) ? ExitCode.Usage : ExitCode.Ok;
+    }
+
+    private static async Task<int> RunAsync(
+        string name, Func<EffectiveSettings> readSettings, CommandContext context, CancellationToken token)
+    {
+        EffectiveSettings settings = readSettings();
+        return ReportErrors(name, settings, context)
+            ? ExitCode.Usage
+            : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, readSettings, token);
+    }
+
+    private static bool ReportErrors(string name, EffectiveSettings settings, CommandContext context)
+    {
+        foreach (string error in settings.Errors)
+            CliErrorPrinter.Write(context.StandardError, error, "");
+        if (settings.Errors.Count > 0)
+            context.StandardError.WriteLine(
+                $"  see `regatta {name} --help-all`; --print-config shows the values in effect and their sources");
+        return settings.Errors.Count > 0;
+    }
+}

@@ -1,0 +1,57 @@
+using System.Buffers;
+using System.Globalization;
+using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Output;
+
+/// <summary>Prints the result of a put or a delete.</summary>
+/// <param name="Header">The reply's header.</param>
+/// <param name="DeletedCount">Number of deleted keys; null if it was not requested.</param>
+/// <param name="PrevKvs">The replaced or deleted pairs, if they were requested.</param>
+internal sealed record WriteResultPrinter(ResponseHeader? Header, long? DeletedCount, IReadOnlyCollection<KeyValue> PrevKvs)
+{
+    private long Revision => (long)(Header?.Revision ?? 0);
+
+    public void Write(BufferedOutput output, OutputFormat format)
+    {
+        if (format is OutputFormat.Json or OutputFormat.JsonLines)
+            WriteJson(output);
+        else if (format == OutputFormat.Table)
+            WriteTable(output);
+        else
+            WriteLines(output);
+    }
+
+    private void WriteLines(BufferedOutput output)
+    {
+        output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"revision {Revision}"));
+        if (DeletedCount is { } deleted)
+            output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"deleted {deleted}"));
+        foreach (KeyValue pair in PrevKvs)
+            KeyValuePrinter.PrintLine(output, pair, keysOnly: false);
+    }
+
+    private void WriteTable(BufferedOutput output)
+    {
+        if (DeletedCount is { } deleted)
+            ResultPrinter.WriteOne(output, OutputFormat.Table, ("revision", Revision), ("deleted", deleted));
+        else
+            ResultPrinter.WriteOne(output, OutputFormat.Table, ("revision", Revision));
+        if (PrevKvs.Count > 0)
+            KeyValuePrinter.PrintTable(output, PrevKvs);
+    }
+
+    private void WriteJson(BufferedOutput output)
+    {
+        KeyValueJson.WriteNumber(output, "{\"revision\":"u8, Revision);
+        if (DeletedCount is { } deleted)
+            KeyValueJson.WriteNumber(output, ",\"deleted\":"u8, deleted);
+        if (PrevKvs.Count > 0)
+        {
+            output.Write(",\"prev_kvs\":"u8);
+            KeyValueJson.WriteList(output, PrevKvs, withValue: true);
+        }
+        output.WriteLine("}");
+    }
+}

@@ -1,0 +1,19 @@
+namespace Regatta.Cli.Settings;
+
+/// <summary>An element of a parsed YAML or JSON configuration file: a scalar, a list or a map.</summary>
+/// <param name="SourceLocation">Where the value is written, for error messages: the file, and the line if known.</param>
+internal abstract record ConfigElement(string SourceLocation)
+{
+    /// <summary>The element's line number in the file, or 0 if it is unknown.</summary>
+    public long Line { get; init; }
+}
+
+/// <summary>A single value in a configuration file, as opposed to a list or map.</summary>
+/// <param name="SourceLocation">Where the value is written, for error messages: the file, and the line if known.</param>
+/// <param name="Text">The value as text; null if the key has no value.</param>
+internal sealed record ConfigScalar(string SourceLocation, string? Text) : ConfigElement(SourceLocation);
+
+internal sealed record ConfigList(string SourceLocation, IReadOnlyList<ConfigElement> Items) : ConfigElement(SourceLocation);
+
+internal sealed record ConfigMap(string SourceLocation, IReadOnlyList<KeyValuePair<string, ConfigElement>> Entries)
+    : ConfigElement(SourceLocation);

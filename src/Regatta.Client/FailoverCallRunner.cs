@@ -1,0 +1,291 @@
+using System.Collections.Concurrent;
+using Google.Protobuf;
+using Grpc.Core;
+using Microsoft.Extensions.Logging.Abstractions;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Sessions;
+using Regatta.Protocol.V1;
+using Regatta.Security;
+
+namespace Regatta.Client;
+
+/// <summary>Starts a call at one node; invoked again for each node that is tried.</summary>
+internal delegate AsyncUnaryCall<TReply> UnaryCall<TReply>(CallInvoker invoker, CallOptions options);
+
+/// <inheritdoc cref="UnaryCall{TReply}"/>
+internal delegate AsyncServerStreamingCall<TReply> StreamingCall<TReply>(CallInvoker invoker, CallOptions options);
+
+/// <summary>
+/// Runs the client's gRPC calls with a deadline and failover. If a node is unavailable, a read is retried at the next endpoint; a write is
+/// retried only if it certainly was not applied.
+/// </summary>
+/// <remarks>
+/// Every failure is a <see cref="RegattaException"/>. Cancellation by the caller is an <see cref="OperationCanceledException"/>; for a
+/// write, its inner <see cref="RegattaException"/> says that the write may have been applied.
+/// </remarks>
+internal sealed partial class FailoverCallRunner(ClientOptions options) : IDisposable
+{
+    private readonly ChannelSet _endpoints = new(
+        [.. options.Endpoints.Select(endpoint => endpoint.ToUri(options.Certificates is not null))], new ChannelSettings
+        {
+            ConnectTimeout = GetConnectTimeout(options),
+            PingDelay = TimeSpan.FromSeconds(30),
+            PingTimeout = TimeSpan.FromSeconds(10),
+            MaxReceiveBytes = options.MaxReceiveBytes,
+            Clock = options.Clock,
+            OpenChannel = options.OpenChannel,
+            Certificates = options.Certificates is { } files
+                ? new CertificateStore(files, options.Clock, NullLogger.Instance)
+                : CertificateStore.OfSystem,
+        });
+
+    private readonly Metadata? _staticHeaders = CreateStaticHeaders(options);
+
+    // Each table gets its own session, because a session token has room for only a limited number of tables. This is safe because revisions
+    // are never compared across tables.
+    private readonly ConcurrentDictionary<ByteString, Session> _sessionsByTable = new();
+
+    public TimeProvider Clock => options.Clock;
+
+    // A race can create two instances, which costs at most one extra review.
+    private EndpointHealthChecker HealthChecker => field ??= new(_endpoints, () => GetHeaders(sessionToken: null), options.Clock);
+
+    /// <summary>Returns the session for a table's KV calls, or null if sessions are turned off.</summary>
+    public Session? GetSession(ByteString table) => options.Session switch
+    {
+        null => _sessionsByTable.GetOrAdd(table, static _ => Session.Begin()),
+        { } session when session == Session.None => null,
+        { } session => session,
+    };
+
+    public Task<TReply> ReadAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) => ReadAsync(session: null, call, token);
+
+    public Task<TReply> ReadAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
+        UnaryAsync(call, session, isWrite: false, options.Timeout, token);
+
+    /// <summary>Reads keys in the table's session. If the answer is stale, looks for a better endpoint.</summary>
+    public Task<TReply> ReadKeysAsync<TReply>(ByteString table, UnaryCall<TReply> call, CancellationToken token) =>
+        UnaryAsync(call, GetSession(table), isWrite: false, options.Timeout, token, table);
+
+    /// <summary>
+    /// Runs a read with a shorter timeout than usual. If the node does not answer in time, later calls use the next endpoint.
+    /// </summary>
+    public Task<TReply> ReadAsync<TReply>(TimeSpan timeout, UnaryCall<TReply> call, CancellationToken token) =>
+        UnaryAsync(call, session: null, isWrite: false, timeout < options.Timeout ? timeout : options.Timeout, token);
+
+    /// <summary>Runs a call without a timeout. The call must be safe to retry.</summary>
+    public Task<TReply> LongPollAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) =>
+        UnaryAsync(call, session: null, isWrite: false, timeout: null, token);
+
+    /// <summary>
+    /// Runs a call that waits for a change of the table, and must be safe to retry. It starts again elsewhere if its node falls behind.
+    /// </summary>
+    public async Task<TReply> LongPollAsync<TReply>(ByteString table, UnaryCall<TReply> call, CancellationToken token)
+    {
+        while (true)
+        {
+            await using FailoverMonitor monitor = new(HealthChecker, _endpoints.Current, table, token);
+            try
+            {
+                return await LongPollAsync(call, monitor.CallCancellation);
+            }
+            catch (OperationCanceledException) when (monitor.CallCancellation.IsCancellationRequested && !token.IsCancellationRequested)
+            {
+                // Another endpoint is better.
+            }
+        }
+    }
+
+    public Task<TReply> WriteAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) => WriteAsync(session: null, call, token);
+
+    public Task<TReply> WriteAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
+        UnaryAsync(call, session, isWrite: true, options.Timeout, token);
+
+    public int EndpointCount => _endpoints.Count;
+
+    /// <summary>Opens a bidirectional stream to the current endpoint.</summary>
+    public DuplexCall<TRequest, TReply> OpenDuplex<TRequest, TReply>(
+        Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, TReply>> call, bool isWrite, CancellationToken token)
+        where TReply : class
+    {
+        CallAttempt attempt = new(_endpoints.Current, Session: null, SentSessionToken: null, Telemetry: null);
+        CallOptions callOptions = new(GetHeaders(sessionToken: null), cancellationToken: token);
+        return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, callOptions), isWrite, (e, mayHaveWritten, callToken) =>
+        {
+            if (e.StatusCode == StatusCode.Cancelled && callToken.IsCancellationRequested)
+                return new OperationCanceledException(e.Message, mayHaveWritten ? ToException(attempt, e, isWrite: true) : e, callToken);
+            // If this node has damaged files, another one may have good ones.
+            if (RpcErrors.IsUnavailable(e) || (e.StatusCode == StatusCode.DataLoss && !mayHaveWritten))
+                FailOver(attempt, e);
+            return ToException(attempt, e, mayHaveWritten);
+        });
+    }
+
+    /// <summary>Runs a watch that fails over to other endpoints; see <see cref="ResumingWatch"/>.</summary>
+    public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) =>
+        new ResumingWatch(_endpoints, HealthChecker, options, GetSession(request.Table), () => GetHeaders(sessionToken: null), request)
+            .RunAsync(token);
+
+    public void Dispose() => _endpoints.Dispose();
+
+    internal static bool CanFailOver(RpcException e, bool isWrite) =>
+        BrokenCall.NeverSent(e) || (RpcErrors.IsUnavailable(e) && (!isWrite || WriteOutcomes.Of(e) == WriteOutcome.NotApplied));
+
+    private Task<TReply> UnaryAsync<TReply>(
+        UnaryCall<TReply> call, Session? session, bool isWrite, TimeSpan? timeout, CancellationToken token, ByteString? readTable = null)
+    {
+        CallTelemetry? telemetry = CallTelemetry.Begin();
+        Task<TReply> sendTask = SendAsync(call, session, isWrite, timeout, readTable, telemetry, token);
+        return telemetry?.AwaitAndEndSpanAsync(sendTask) ?? sendTask;
+    }
+
+    private async Task<TReply> SendAsync<TReply>(
+        UnaryCall<TReply> call, Session? session, bool isWrite, TimeSpan? timeout, ByteString? readTable, CallTelemetry? telemetry,
+        CancellationToken token)
+    {
+        DateTime? deadline = (options.Clock.GetUtcNow() + timeout)?.UtcDateTime;
+        for (int failures = 0; ;)
+        {
+            CallAttempt attempt = new(_endpoints.Current, session, session?.Token, telemetry);
+            string? sentToken = options.TokenSource?.Invoke();
+            try
+            {
+                using AsyncUnaryCall<TReply> rpc =
+                    call(attempt.Invoker, new CallOptions(GetHeaders(attempt.SentSessionToken), deadline, token));
+                TReply reply = await rpc;
+                // A call with a short timeout takes the stale answer, because a second attempt might not finish.
+                bool hasTime = timeout > EndpointSelector.MinLagGainToSwitch;
+                if (readTable is not null
+                    && await HealthChecker.CheckAfterReadAsync(attempt.Node, readTable, rpc.GetTrailers(), hasTime, token))
+                    continue;
+                RecordTrailers(attempt, rpc.GetTrailers());
+                return reply;
+            }
+            catch (RpcException e) when (e.StatusCode == StatusCode.Cancelled && token.IsCancellationRequested)
+            {
+                throw new OperationCanceledException(e.Message, isWrite ? ToException(attempt, e, isWrite) : e, token);
+            }
+            catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != sentToken)
+            {
+                // The bearer token expired while the call was waiting, for example for a lock. Retry with the renewed token.
+            }
+            catch (RpcException e) when (CanFailOver(e, isWrite))
+            {
+                FailOver(attempt, e);
+                if (++failures >= _endpoints.Count)
+                    throw ToException(attempt, e, isWrite);
+            }
+            catch (RpcException e)
+            {
+                // A node that lacks a table catches up before it refuses a write, so only a denial can be out of date.
+                bool canRetry = !isWrite || (e.StatusCode is StatusCode.Unauthenticated or StatusCode.PermissionDenied
+                    && !BrokenCall.Broke(e) && WriteOutcomes.Of(e) != WriteOutcome.Applied);
+                if (canRetry && failures + 1 < _endpoints.Count && await HealthChecker.CheckAfterErrorAsync(attempt.Node, e, token))
+                {
+                    failures++;
+                    continue;
+                }
+
+                // If the endpoint timed out or is unavailable, send future calls to another one. This call does not fail over.
+                if (e.StatusCode == StatusCode.DeadlineExceeded || RpcErrors.IsUnavailable(e))
+                    FailOver(attempt, e);
+                RecordFailure(attempt, e);
+                if (!TryRestartSession(attempt, e))
+                    throw ToException(attempt, e, isWrite);
+            }
+        }
+    }
+
+    // Limits the connect timeout to a fraction of the call's timeout, so that there is time to try other nodes if one does not respond.
+    private static TimeSpan GetConnectTimeout(ClientOptions options)
+    {
+        TimeSpan perEndpoint = options.Timeout / (options.Endpoints.Count + 1);
+        return perEndpoint < options.ConnectTimeout ? perEndpoint : options.ConnectTimeout;
+    }
+
+    private static Metadata? CreateStaticHeaders(ClientOptions options)
+    {
+        Metadata headers = [];
+        if (options is { Token.Length: > 0, TokenSource: null })
+            headers.Add("authorization", "Bearer " + options.Token);
+        if (options.ForwardReads)
+            headers.Add("regatta-forward", "true");
+        if (options.WriteMessage.Length > 0)
+            headers.Add("regatta-message", Uri.EscapeDataString(options.WriteMessage));
+        if (options.Application.Length > 0)
+            headers.Add("regatta-application", Uri.EscapeDataString(options.Application));
+        if (options.SiteId is { } site)
+            headers.Add("regatta-expected-site", site.ToBase64());
+        return headers.Count > 0 ? headers : null;
+    }
+
+    private Metadata? GetHeaders(string? sessionToken)
+    {
+        if (sessionToken is null && options.TokenSource is null)
+            return _staticHeaders;
+        Metadata headers = [.. _staticHeaders ?? []];
+        if (sessionToken is not null)
+            headers.Add(SessionToken.MetadataName, sessionToken);
+        if (options.TokenSource is { } source)
+            headers.Add("authorization", "Bearer " + source());
+        return headers;
+    }
+
+    private static bool IsSessionRejected(in CallAttempt attempt, RpcException e) =>
+        attempt.Session is not null && e.StatusCode == StatusCode.FailedPrecondition
+        && e.Trailers.GetValue(SessionToken.MetadataName) is { } token && token != attempt.SentSessionToken;
+
+    private void RecordFailure(in CallAttempt attempt, RpcException e)
+    {
+        if (attempt.Session is { OnTokenRejected: { } onRejected } && IsSessionRejected(attempt, e))
+            onRejected();
+        else
+            RecordTrailers(attempt, e.Trailers);
+    }
+
+    private void RecordTrailers(in CallAttempt attempt, Metadata trailers)
+    {
+        if (attempt.Session is { } session && trailers.GetValue(SessionToken.MetadataName) is { } token)
+            session.Update(token, attempt.SentSessionToken);
+        if ((options.Answered is not null || ClientTelemetry.ReadStaleness.Enabled) && Provenance.FromTrailers(trailers) is { } provenance)
+        {
+            options.Answered?.Invoke(provenance);
+            if (provenance.Staleness is { } age)
+                ClientTelemetry.ReadStaleness.Record(age.TotalSeconds, new KeyValuePair<string, object?>("regatta.site", provenance.Site));
+        }
+    }
+
+    /// <summary>
+    /// Returns true if the call should be retried because its session has been reset. This happens when a table has lost revisions that the
+    /// session has seen: the node rejects the call without executing it, and returns a new session token.
+    /// </summary>
+    /// <remarks>
+    /// This applies only to sessions that the client created automatically. If the application supplied the session, the call fails, so
+    /// that the application learns that the session's guarantees no longer hold.
+    /// </remarks>
+    private bool TryRestartSession(in CallAttempt attempt, RpcException error)
+    {
+        bool shouldRestart = options.Session is null && IsSessionRejected(attempt, error);
+        if (shouldRestart)
+            options.SessionRestarted?.Invoke(error.Status.Detail);
+        return shouldRestart;
+    }
+
+    private void FailOver(in CallAttempt attempt, RpcException cause)
+    {
+        _endpoints.Leave(attempt.Node);
+        ClientTelemetry.RecordFailover(attempt.Node, cause);
+        attempt.Telemetry?.RecordFailover(attempt.Node, cause);
+    }
+
+    private RegattaException ToException(in CallAttempt attempt, RpcException e, bool isWrite) =>
+        RpcErrors.ToException(e, options.Endpoints[attempt.Node.Index], isWrite);
+
+    /// <summary>One attempt of a call, sent to one node.</summary>
+    /// <param name="SentSessionToken">The session token (the revisions seen so far) sent with this attempt; null if there is none.</param>
+    /// <param name="Telemetry">Records the call's trace span and duration; null if no telemetry listener is attached.</param>
+    private readonly record struct CallAttempt(ChannelRoute Node, Session? Session, string? SentSessionToken, CallTelemetry? Telemetry)
+    {
+        public CallInvoker Invoker => Telemetry?.GetInvoker(Node) ?? Node.Invoker;
+    }
+}

@@ -1,0 +1,176 @@
+using System.Runtime.CompilerServices;
+using Grpc.Core;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.Sessions;
+using Regatta.Protocol.V1;
+using Regatta.Security.Connections;
+
+namespace Regatta.Client;
+
+/// <summary>
+/// Runs one watch with failover. If the stream breaks or its node falls behind, the watch continues at another endpoint where it left off.
+/// Not thread-safe.
+/// </summary>
+internal sealed class ResumingWatch(
+    ChannelSet endpoints, EndpointHealthChecker healthChecker, ClientOptions options, Session? session, Func<Metadata?> getHeaders,
+    CreateWatch request)
+{
+    private const int HistoryIdBytes = 16;
+
+    private readonly Backoff _reconnectBackoff = new(TimeSpan.FromMilliseconds(100), TimeSpan.FromSeconds(1), Random.Shared);
+
+    // The request to send on reconnect. Its start revision advances as messages arrive. We always ask for progress messages, because a
+    // watch on idle keys could otherwise resume at a compacted revision. The watch ID is arbitrary, as each stream has only one watch.
+    private readonly CreateWatch _resumeRequest = new(request) { WatchId = 1, Progress = true };
+    // The node's confirmation that it created the watch, from the most recent connection. Null until the watch has started.
+    private WatchResponse? _createResponse;
+    private string? _sentSessionToken;
+    private int _failureCount;
+    private CancellationToken _failoverCancellation;
+
+    private bool HasStarted => _createResponse is not null;
+
+    /// <summary>Streams the watch's messages until cancelled, reconnecting as needed.</summary>
+    /// <exception cref="RegattaException">
+    /// The watch was refused, the revisions that it needs have been compacted, or no endpoint could be reached to start it.
+    /// </exception>
+    public async IAsyncEnumerable<WatchResponse> RunAsync([EnumeratorCancellation] CancellationToken token)
+    {
+        ClientTelemetry.AddActiveWatches(1);
+        try
+        {
+            while (true)
+            {
+                ChannelRoute route = endpoints.Current;
+                _sentSessionToken = options.TokenSource?.Invoke();
+                await using (FailoverMonitor monitor = new(healthChecker, route, request.Table, token))
+                {
+                    _failoverCancellation = monitor.CallCancellation;
+                    using AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call =
+                        new KV.KVClient(route.Invoker).Watch(new CallOptions(getHeaders(), cancellationToken: _failoverCancellation));
+                    await OpenAsync(call, token);
+                    while (await ReadNextAsync(call, route, token) is { } message)
+                    {
+                        RecordProgress(message);
+                        if (message.Events.Count > 0 || (request.Progress && !message.Created))
+                            yield return message;
+                    }
+                }
+
+                await Task.Delay(_reconnectBackoff.Next(), options.Clock, token);
+            }
+        }
+        finally
+        {
+            ClientTelemetry.AddActiveWatches(-1);
+        }
+    }
+
+    private async Task OpenAsync(AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, CancellationToken token)
+    {
+        try
+        {
+            await call.RequestStream.WriteAsync(new WatchRequest { Create = _resumeRequest }, token);
+        }
+        catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
+        {
+            // Ignore the failure to send, because the next read reports the real cause: the call was refused, or the connection closed.
+            // gRPC does not always wrap these errors in an RpcException.
+        }
+    }
+
+    /// <returns>The next message, or null if the stream has ended and the watch must reconnect.</returns>
+    private Task<WatchResponse?> ReadNextAsync(
+        AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, ChannelRoute route, CancellationToken token) => RunWithFailoverAsync(
+            async () =>
+            {
+                if (!await call.ResponseStream.MoveNext(token))
+                    return null;
+                WatchResponse message = call.ResponseStream.Current;
+                if (message.End is not { } end)
+                    return message;
+                Status status = new(GetStatusCode(end), end.Reason);
+                throw new RpcException(status, [ErrorDetails.Trailer(status, end.ErrorReason)]);
+            },
+            route,
+            token);
+
+    /// <summary>
+    /// Returns the status code for a watch that the node has ended. If the watch was running before, ResourceExhausted becomes Unavailable,
+    /// so that the client retries. Otherwise a watch would end just because it failed over to a node that is at its watch limit.
+    /// </summary>
+    private StatusCode GetStatusCode(WatchEnd end) =>
+        HasStarted && end.Code == (int)StatusCode.ResourceExhausted ? StatusCode.Unavailable : (StatusCode)end.Code;
+
+    private async Task<T?> RunWithFailoverAsync<T>(Func<Task<T?>> step, ChannelRoute route, CancellationToken token)
+    {
+        try
+        {
+            return await step();
+        }
+        catch (RpcException e) when (e.StatusCode == StatusCode.Cancelled && token.IsCancellationRequested)
+        {
+            throw new OperationCanceledException(e.Message, e, token);
+        }
+        catch (RpcException e) when (e.StatusCode == StatusCode.Cancelled && _failoverCancellation.IsCancellationRequested)
+        {
+            return default;
+        }
+        catch (RpcException e) when (FailoverCallRunner.CanFailOver(e, isWrite: false) && (HasStarted || ++_failureCount < endpoints.Count))
+        {
+            endpoints.Leave(route);
+            ClientTelemetry.RecordFailover(route, e);
+            return default;
+        }
+        catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != _sentSessionToken)
+        {
+            // The stream's auth token has expired, so reconnect with the newer one.
+            return default;
+        }
+        catch (RpcException e)
+        {
+            if (await healthChecker.CheckAfterErrorAsync(route, e, token))
+                return default;
+            throw RpcErrors.ToException(e, options.Endpoints[route.Index], isWrite: false);
+        }
+    }
+
+    private void RecordProgress(WatchResponse message)
+    {
+        _reconnectBackoff.Reset();
+        ulong revision = message.Header.Revision;
+        if (message.Created)
+            _createResponse = message;
+        // Save the table's identity (history ID and incarnation), so that a reconnect can detect that the table was recreated. Skip this
+        // until the node has reached the start revision, because a lagging node might still have an older table of the same name.
+        if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
+            (_resumeRequest.HistoryId, _resumeRequest.Incarnation) = (_createResponse!.HistoryId, _createResponse.Incarnation);
+
+        if (message.Created)
+        {
+            if (_resumeRequest.StartRevision == 0)
+                _resumeRequest.StartRevision = revision + 1;
+            if (_resumeRequest.ChainHash.IsEmpty)
+                _resumeRequest.ChainHash = message.ChainHash;
+        }
+        else if (message.More)
+        {
+            bool isSameRevision = revision == _resumeRequest.StartRevision;
+            ulong deliveredCount = isSameRevision ? _resumeRequest.SkipEvents : 0;
+            if (!isSameRevision)
+                _resumeRequest.ChainHash = message.ChainHash;
+            _resumeRequest.StartRevision = revision;
+            _resumeRequest.SkipEvents = deliveredCount + (ulong)message.Events.Count(change => change.Kv.ModRevision == (long)revision);
+        }
+        else if (revision >= _resumeRequest.StartRevision)
+        {
+            (_resumeRequest.StartRevision, _resumeRequest.SkipEvents, _resumeRequest.ChainHash) = (revision + 1, 0, message.ChainHash);
+        }
+
+        // Advance the session, so that later reads at any node see the changes that the watch delivered. Skip messages from before the
+        // watch's start revision: a watch can start in the future, so they might name a revision that the table has not reached.
+        if (!message.Created && revision >= request.StartRevision && _resumeRequest.HistoryId.Length == HistoryIdBytes)
+            session?.Advance(request.Table, new SeenTable(
+                new Guid(_resumeRequest.HistoryId.Span, bigEndian: true), (long)_resumeRequest.Incarnation, (long)revision));
+    }
+}

@@ -1,0 +1,90 @@
+using Regatta.Core.Changes;
+
+namespace Regatta.Core.Queries;
+
+/// <summary>
+/// Derives a count from a known one: <c>known + created - deleted - skipped</c>. The changelog has the keys that were created and deleted
+/// between the two revisions, and a scan finds those that a later start skips. Not thread-safe.
+/// </summary>
+/// <param name="start">The new start, which lies in the known range. The end stays the same.</param>
+internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, CachedKeyCount baseline, ReadOnlyMemory<byte> start)
+    : IDisposable
+{
+    private const int ChangelogPageBytes = 16 << 10;
+
+    private readonly long _lastRevision = Math.Max(baseline.Revision, view.Revision);
+    private readonly int _revisionDirection = Math.Sign(view.Revision - baseline.Revision);
+
+    // Null once all changes are included. A read of only some parts could skip an unbounded number of others.
+    private IChangeReader? _changes =
+        baseline.Revision == view.Revision ? null : table.OpenChanges(Math.Min(baseline.Revision, view.Revision) + 1, ChangeParts.All);
+    private ITableCursor? _skippedKeys;
+
+    public CachedKeyCount Baseline => baseline;
+
+    /// <summary>The result, once <see cref="Advance"/> has returned true. Null if the changes were compacted.</summary>
+    public long? Count { get; private set; } = baseline.Count;
+
+    /// <returns>True if the correction has ended.</returns>
+    public bool Advance(ref ScanBudget work)
+    {
+        while (Count is not null && !work.IsExhausted)
+        {
+            if (_changes is not null)
+            {
+                ReadChanges(_changes, ref work);
+                continue;
+            }
+
+            _skippedKeys ??= view.Scan(KeyRange.Interval(baseline.Keys.Start, start));
+            if (!_skippedKeys.MoveNextKey(out int bytes))
+                return true;
+            work.ChargeSkip(bytes);
+            Count--;
+        }
+
+        return Count is null;
+    }
+
+    public void Dispose() => _skippedKeys?.Dispose();
+
+    private void ReadChanges(IChangeReader changes, ref ScanBudget work)
+    {
+        // A view can show a write just before the store publishes its revision, and only then does the reader return it.
+        bool isPublished = table.Revision >= _lastRevision;
+        work.ChargeSeek();
+        switch (changes.Read(ChangelogPageBytes))
+        {
+            case ChangelogRead.Records { Items: var parts }:
+                foreach (StoredChange part in parts)
+                {
+                    work.ChargeRecord(0, part.Record.Length);
+                    if (part.Revision > _lastRevision)
+                        _changes = null;
+                    else
+                        Count += _revisionDirection * KeyCountDelta(part);
+                }
+
+                break;
+            case ChangelogRead.CaughtUp when isPublished:
+                _changes = null;
+                break;
+            case ChangelogRead.Compacted:
+                Count = null;
+                break;
+        }
+    }
+
+    private int KeyCountDelta(StoredChange part) =>
+        part.Part == 0 ? ChangeCodec.Read(part.Record).Changes.Sum(KeyCountDelta)
+        : ChangeCodec.MatchesFilter(part.Part, part.Record.Span, ChangeParts.RemovedKeys)
+            ? -ChangeCodec.ReadRemovedKeys(part.Record).Keys.Count(removed => baseline.Keys.Contains(removed.Key.Span))
+            : 0;
+
+    private int KeyCountDelta(Change change) => change switch
+    {
+        Change.Put { PrevModRevision: 0 } put when baseline.Keys.Contains(put.Key.Span) => 1,
+        Change.Delete delete when baseline.Keys.Contains(delete.Key.Span) => -1,
+        _ => 0,
+    };
+}

@@ -1,0 +1,29 @@
+namespace Regatta.Core.Queries;
+
+/// <summary>
+/// A budget that limits how much work a read does before it must pause or end. One unit is the time to read one byte, about a nanosecond.
+/// Every scanned record costs its size in bytes plus a fixed overhead (<see cref="RecordCost"/>), even if it is not returned.
+/// </summary>
+internal struct ScanBudget(long units)
+{
+    /// <summary>Cost of a seek to a key, where reading one byte costs 1.</summary>
+    private const int SeekCost = 4 << 10;
+
+    /// <summary>Moving to the next record costs as much as reading this many bytes.</summary>
+    private const int RecordCost = 512;
+
+    public static ScanBudget Unlimited => new(long.MaxValue);
+
+    public long Remaining { get; private set; } = units;
+
+    public readonly bool IsExhausted => Remaining <= 0;
+
+    public void ChargeSeek() => Remaining -= SeekCost;
+
+    public void Charge(long work) => Remaining -= work;
+
+    /// <summary>Deducts the cost of passing one record without decoding it.</summary>
+    public void ChargeSkip(int bytes) => Remaining -= (RecordCost / 2) + bytes;
+
+    public void ChargeRecord(int keyBytes, int valueBytes, int compares = 0) => Remaining -= RecordCost + keyBytes + valueBytes + compares;
+}

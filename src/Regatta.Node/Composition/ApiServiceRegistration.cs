@@ -1,0 +1,56 @@
+using Microsoft.Extensions.DependencyInjection;
+using Regatta.Api.Etcd;
+using Regatta.Api.Http.Kv;
+using Regatta.Api.Messages;
+using Regatta.Api.RemoteSites;
+using Regatta.Api.Replication;
+using Regatta.Api.Transport;
+using Regatta.Api.V1;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Protocol.Channels;
+using Regatta.Server.Access;
+using Regatta.Server.Access.Oidc;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Routing;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>Registers the components of Regatta.Api, and the ports that serve them, for dependency injection.</summary>
+internal static class ApiServiceRegistration
+{
+    public static IServiceCollection AddApi(
+        this IServiceCollection services, NodeOptions options, bool followsGoRegatta, OpenChannel? openChannel) => services
+        .Add<CallGuard>().Add<StreamShutdownCanceller>().Add<HealthService>().Add<StalenessTrailers>().Add<KvHttpHandlers>()
+        .Add<V1Services>().Add<KvService>().Add<LeaseService>().Add<TablesService>().Add<SiteService>()
+        .Add<AccessService>().Add<BackupService>().Add<HistoryService>().Add<ImportService>().Add<MaintenanceService>()
+        .Add<QuotaService>()
+        .Add<ReleaseService>()
+        .Add<InvitationsService>()
+        .AddSingleton(provider => provider.Create<ClusterService>(
+            () => OptionCatalog.GetEffectiveValues(options with { LogLevel = provider.Get<ReloadableSettings>().LogLevel })
+                .Select(static option => new EffectiveNodeOption(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
+        .Add<EtcdServiceFactory>().Add<EtcdForwardedService>().Add<ReplicationLogService>().Add<SnapshotService>()
+        .Add<ReplicationMetadataService>()
+        .AddSingleton(provider => new SiteChannels(
+            GroupHostFactory.OpenLeaderSiteChannels(
+                options, provider.Get<NodeCertificates>(), followsGoRegatta, provider.Get<TimeProvider>(), openChannel),
+            GroupHostFactory.OpenLeaderSiteChannels(
+                options, provider.Get<NodeCertificates>(), followsGoRegatta, provider.Get<TimeProvider>(), openChannel)))
+        .AddSingleton<IRemoteSiteClient>(provider => new GrpcRemoteSites(
+            provider.Get<SiteChannels>().Upstream, provider.Get<SiteChannels>().LeaderSite,
+            provider.Get<NodeCertificates>().InterSiteCertificates, options,
+            provider.Get<TimeProvider>(), openChannel, address => provider.Get<EpochGossip>().IsLocalSiteAddress(address))
+        {
+            Leadership = provider.Get<SiteLeadership>(),
+        })
+        .Add<LeaderSiteCallRunner>()
+        .AddSingleton<ILeaderSiteForwarder, GrpcLeaderSiteForwarder>()
+        .AddSingleton(static provider => new PortCallPolicy(provider.Get<CallGuard>(), V1Errors.StatusOf)
+        {
+            OidcIssuers = provider.GetService<OidcIssuerRegistry>(),
+            AuthenticationCheck = new ClientAuthenticationCheck(provider.Get<Authorizer>()),
+        })
+        .Add<ReplicationServices>().Add<GrpcServers>().Add<EtcdPorts>().Add<GrpcPorts>()
+        .AddHostedService(static provider => provider.Get<GrpcPorts>());
+}

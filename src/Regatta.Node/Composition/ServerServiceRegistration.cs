@@ -1,0 +1,236 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
+using Regatta.Node.Options;
+using Regatta.Node.Startup;
+using Regatta.Server.Access;
+using Regatta.Server.Access.Oidc;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv;
+using Regatta.Server.Kv.Conditional;
+using Regatta.Server.Kv.History;
+using Regatta.Server.Kv.Leases;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Readers;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Kv.Writes;
+using Regatta.Server.Operations;
+using Regatta.Server.Operations.Admin;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Imports;
+using Regatta.Server.Operations.Purges;
+using Regatta.Server.Operations.Repairs;
+using Regatta.Server.Options;
+using Regatta.Server.Releases;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Feed;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Gossip;
+using Regatta.Server.Sites.Joining;
+using Regatta.Server.Sites.LeaderSite;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Relays;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Routing;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Sites.Witnesses;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables;
+
+namespace Regatta.Node.Composition;
+
+/// <summary>
+/// Registers the components of Regatta.Server for dependency injection. Their background tasks start in the order of registration and stop
+/// in reverse.
+/// </summary>
+internal static class ServerServiceRegistration
+{
+    public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options) => services
+        .AddSingleton(provider => new CallDeadlinePool(options.ApiDefaultDeadline, provider.Get<TimeProvider>())
+        {
+            GetStallError = provider.Get<NodeStallDetector>().GetStallError,
+        })
+        .AddTables()
+        .AddMembers(options)
+        .AddSites()
+        .AddAccess(options)
+        .AddSignIn([.. options.AllIssuers])
+        .AddJoining(options)
+        .AddRelays()
+        .AddWitnesses()
+        .AddPromotions()
+        .AddKeyValue()
+        .AddAdministration(options)
+        .AddReleases();
+
+    private static IServiceCollection AddTables(this IServiceCollection services) => services
+        .Add<TablesStartup>().Add<LeaderChangeNotifier>().Add<EpochAnnouncementStore>().Add<WitnessLease>().Add<WriteGate>()
+        .AddSingleton(static provider => new ServedTables
+        {
+            CatalogueInitialSync = provider.Get<InitialSyncStore>().Get(CatalogueKeys.CatalogueGroupId),
+            HadCatalogue = provider.Get<InitialSyncStore>().HadCatalogue,
+        })
+        .Add<TableReconciler>()
+        .AddSingleton(static provider =>
+        {
+            NodeIdentity identity = provider.Get<NodeDirectory>().Identity;
+            return provider.Create<SiteLeadership>(new SiteState(identity.SiteId, identity.LeadsFirstEpoch, identity.PredecessorEpoch));
+        })
+        .AddStartStep<TablesStartup>(static (tables, token) => tables.OpenTablesAsync(token));
+
+    private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services
+        .Add<PeerRpcClient>().Add<NodeAdminClient>().Add<NodeAddresses>().Add<TableHashing>().Add<ReplicaHashComparison>()
+        .Add<TableCapacityCheck>().AddSingleton<INodeAdminClient>(static provider => provider.Get<NodeAdminClient>())
+        .AddSingleton(provider => provider.Create<MembershipAdmin>(
+            (IEnumerable<KeyValuePair<long, string>> nodes) =>
+                SecurityOptionsValidator.ValidateWithNodes(options, nodes).FirstOrDefault()));
+
+    private static IServiceCollection AddSites(this IServiceCollection services) => services
+        .Add<EpochGossip>().Add<TableMarkers>().Add<SiteFollower>().Add<ReplicationAdmin>().Add<UpstreamSnapshotFetcher>()
+        .Add<ReplicationSource>().Add<SiteRequestHandler>().Add<HistoryBreakProposer>().Add<InitialSyncTracker>()
+        .Add<RevocationSafeSnapshotSource>()
+        .Add<PeerWatermarkProbe>().Add<UpstreamWatermarkProbe>().Add<WatermarkCollector>().Add<WatermarkRefresher>()
+        .Add<FollowerStreamServer>().Add<SharedFeedRegistry>().Add<SnapshotCompression>().Add<WatermarkRoundCache>()
+        .Add<GoLeaderSiteClient>().Add<GoTableListSync>().Add<RoundTripTracker>()
+        .AddSingleton(static provider => provider.Create<WatermarkMessages>(provider.Get<TableCatalogue>().HistoryId))
+        .AddSingleton(static provider =>
+        {
+            (SiteLeadership leadership, UpstreamWatermarkProbe probe) =
+                (provider.Get<SiteLeadership>(), provider.Get<UpstreamWatermarkProbe>());
+            TableCatalogue catalogue = provider.Get<TableCatalogue>();
+            return new ReadFreshnessGate(
+                provider.Get<WriteGate>().CanWrite, () => leadership.IsLeaderSite ? null : probe, () => !catalogue.FollowsGoRegatta,
+                () => leadership.LatestEpoch, provider.Get<TimeProvider>());
+        })
+        .AddLoop<SiteFollower>(static follower => follower.RunAsync)
+        .AddLoop<InitialSyncTracker>(static arrivals => arrivals.RunAsync)
+        .Add<GossipScheduler>().Add<SiteReachabilityProbe>().Add<StandbyReachabilityMonitor>().Add<SuccessorReachabilityCheck>()
+        .AddLoop<StandbyReachabilityMonitor>(static monitor => monitor.RunAsync)
+        .AddLoop<GossipScheduler>(static gossip => gossip.RunAsync)
+        .AddLoop<TableMarkers>(static markers => markers.RunAsync)
+        .AddLoop<WatermarkRoundCache>(static rounds => rounds.RunAsync);
+
+    private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
+        .AddSingleton(provider => new AuditLog(options.AuditFile, options.AuditWrites, provider.Get<ILogger<AuditLog>>()))
+        .Add<AccessPolicyCache>()
+        .AddSingleton(provider => new Authorizer(
+            provider.Get<AccessPolicyCache>(), options.AuditFile.Length > 0 ? provider.Get<AuditLog>() : null, options,
+            provider.Get<TimeProvider>()))
+        .AddSingleton(static provider =>
+            new PromotionRights(
+                provider.Get<NodeCertificates>().InterSiteCertificates, provider.Get<AccessPolicyCache>().CheckPromoteRight))
+        .AddSingleton(static provider => provider.Create<AccessWriter>(() => provider.Get<NodeCertificates>().LocalKeyHashes))
+        .Add<LeaseAuthorizer>().Add<AccessAdmin>().Add<SitePlacements>().Add<SiteAdmin>().Add<ExcludedTableEraser>()
+        .AddLoop<ExcludedTableEraser>(static eraser => eraser.RunAsync)
+        .AddLoop<AccessPolicyCache>(static control => control.ExpireStoredTokensAsync)
+        .AddLoop<AccessPolicyCache>(static control =>
+        {
+            control.Load();
+            return control.RunAsync;
+        });
+
+    private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions[] issuers) => issuers.Length == 0
+        ? services
+        : Enumerable.Range(0, issuers.Length)
+            .Aggregate(services, static (collection, index) => collection.AddLoop<OidcIssuerRegistry>(all => all.KeyCaches[index].RunAsync))
+            .AddSingleton(static _ => OidcIssuerClient.Create())
+            .AddSingleton(provider => new OidcIssuerRegistry(
+                issuers, issuer => provider.Create<IssuerKeyCache>(issuer, provider.Get<NodeDirectory>().OidcKeysPathOf(issuer.Name)),
+                provider.Get<TimeProvider>()))
+            .AddLoop<AccessPolicyCache>(static control => control.ExpireTokensAsync);
+
+    private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
+        .Add<SiteInviter>().Add<JoinTokenRedemption>()
+        .AddSingleton(provider => provider.Create<ReplicationPortAdmission>(options.Tls.ReplicationClientAuth))
+        .AddSingleton(provider =>
+        {
+            NodeCertificates certificates = provider.Get<NodeCertificates>();
+            return new JoinCertificateIssuer(
+                certificates.InterSiteCertificates, certificates.ApiSecurity?.Certificates, options.Join, provider.Get<TimeProvider>());
+        })
+        .AddSingleton(static provider => provider.Create<TrustedCaComparison>(provider.Get<NodeCertificates>().InterSiteCertificates))
+        .AddLoop<IServiceProvider>(static provider => token => provider.Get<SiteJoinClient>().RunRenewalsAsync(
+            provider.Get<EpochGossip>().TrustedAddresses, provider.Get<ServedTables>().TablesPublished,
+            provider.Get<TrustedCaComparison>().DifferFromLeaderSite, token));
+
+    private static IServiceCollection AddRelays(this IServiceCollection services) => services
+        .Add<UpstreamRoutes>().Add<UpstreamSelector>().Add<UpstreamOfferExchange>().Add<ReplicationCycleDetector>()
+        .Add<ReplicationServeGate>().Add<CallRelayPolicy>()
+        .AddSingleton(static provider => provider.Create<RelayConsentSigner>(provider.Get<NodeCertificates>().InterSiteCertificates))
+        .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
+        .AddLoop<UpstreamSelector>(static selector => selector.RunNodeSelectionAsync)
+        .AddLoop<ReplicationServeGate>(static gate => gate.RunAsync);
+
+    private static IServiceCollection AddWitnesses(this IServiceCollection services) => services
+        .Add<SharedAddressForwarder>()
+        .Add<WitnessNodeVoter>().Add<WitnessPollFactory>().Add<WitnessLeaseRenewer>().Add<PromotionCampaign>().Add<WitnessReconfiguration>()
+        .Add<WitnessAdmin>().AddLoop<WitnessLeaseRenewer>(static renewal => renewal.RunAsync)
+        .AddLoop<WitnessReconfiguration>(static changes => changes.RunAsync);
+
+    private static IServiceCollection AddPromotions(this IServiceCollection services) => services
+        .Add<SitePromoter>().Add<PromotionChecks>().Add<HandoverRequester>().Add<HandoverHandler>().Add<EpochWriter>().Add<EpochConflicts>()
+        .Add<RecoveryDriver>().Add<StartupCheck>().Add<SiteSurvey>()
+        .Add<TableRevisionInventory>().Add<PromotionCatchUp>().Add<GoRegattaTakeover>().Add<GoTableComparison>();
+
+    private static IServiceCollection AddKeyValue(this IServiceCollection services) => services
+        .Add<LeaderSiteRouter>().Add<SessionConsistency>().Add<ReplicationWaiter>().Add<FollowerHistoryCheck>().Add<HotKeyTracker>()
+        .Add<TrafficCounters>()
+        .Add<WritePipeline>().Add<LocalWrites>().Add<ForwardedWrites>().Add<GoWriteForwarder>().Add<WriteOriginStamper>()
+        .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportSnapshotLoader>().Add<TableReplacements>().Add<ReplacedTableReads>()
+        .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizeMonitor>().Add<WriteRateLimiter>()
+        .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnWorkLimiter>().Add<ReplyMemoryReserver>().Add<WatchHub>()
+        .Add<PagedKeyListings>().Add<LongPollReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReadRouter>()
+        .Add<LeaseOperations>().Add<Lessor>().Add<LockAndElectionQueue>().Add<TableHistory>().Add<TableDiffer>()
+        .Add<KeyReverts>().Add<RevisionLogPager>()
+        .AddSingleton(static provider => ReadScheduler.ForThisMachine(provider.GetRequiredService<ServerOptions>().HeapBytes / 12))
+        .AddLoop<RingAlias>(static alias => alias.RunAsync)
+        .AddLoop<TableSizeMonitor>(static sizes => sizes.RunAsync)
+        .AddLoop<Lessor>(static lessor => lessor.RunAsync);
+
+    private static IServiceCollection AddReleases(this IServiceCollection services) => services
+        .Add<ReleaseAuthorizer>().Add<ReleaseAdmission>().Add<ReleaseRouter>().Add<ReleaseHealth>()
+        .Add<StagedTables>().Add<ReleaseStateCommitter>().Add<RingTableUpdater>().Add<RingTableReconciler>().Add<ReleaseController>()
+        .Add<ReleaseOperations>().Add<ReleaseQueries>().Add<DraftComparison>()
+        .Add<ReleaseFeedbackCollector>().Add<ReleaseAckHandler>()
+        .AddLoop<RingTableReconciler>(static tables => tables.RunAsync)
+        .AddLoop<ReleaseController>(static controller => controller.RunAsync);
+
+    private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
+    {
+        services
+            .Add<ForwardedTableChanges>()
+            .Add<TableAdmin>().Add<TableMaintenance>().Add<PeerRequestHandler>()
+            .Add<NodeReadiness>().Add<NodeStatusHandler>().Add<SiteHealthQueries>().Add<LiveBackupSource>().Add<BackupStreamer>()
+            .Add<TableRestores>().Add<StagedTableRestoreGuard>().Add<PrefilledTableCreator>().Add<TableRetirement>()
+            .Add<TablePositionTracker>().Add<RevisionPropagationCheck>().Add<RecentMetrics>().Add<ElectionLog>().Add<ClusterEventTimeline>()
+            .Add<HealthCheck>().Add<ClockSkewMonitor>().Add<HealthReportCache>()
+            .Add<SiteHealthReporter>().Add<PeerReportSync>().Add<UpstreamReportFetcher>().Add<DownstreamReportHandler>()
+            .Add<HistoryPurgeAdmin>().Add<TablePurger>().Add<PurgeRemnantFinder>()
+            .Add<SiteWideHealthCheck>().Add<LeadershipCheck>()
+            .AddSingleton(static provider => provider.Create<NodeHealthCheck>(() => provider.Get<NodeCertificates>().ExpiryByFile))
+            .AddSingleton(static provider => provider.Create<LocalRaftTerms>(provider.Get<SiteLeadership>().SiteId))
+            .AddSingleton(provider => provider.Create<NodeStallDetector>(options.Groups.ElectionTimeout)).Add<NodeStallMonitor>()
+            .AddSingleton(provider => provider.Create<RequireLeaderCheck>(options.Groups.ElectionTimeout))
+            .AddStartStep<IServiceProvider>(static (provider, _) =>
+            {
+                provider.Get<ISitePeerRpc>().SetHandler(provider.Get<PeerRequestHandler>().HandleAsync);
+                return Task.CompletedTask;
+            })
+            .Add<RepairSources>().Add<TableRepairs>().AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
+            .Add<StoredLeaderAddresses>().AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
+            .AddLoop<TablePurger>(static purger => purger.RunAsync)
+            .AddLoop<PurgeRemnantFinder>(static remnants => remnants.RunAsync)
+            .AddLoop<NodeStallMonitor>(static monitor => monitor.RunAsync)
+            .AddLoop<SiteHealthReporter>(static reporter => reporter.RunAsync)
+            .AddLoop<PeerReportSync>(static reports => reports.RunAsync)
+            .AddLoop<ElectionLog>(static elections => elections.RunAsync)
+            .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
+        return options.Backup.Storage.Length == 0
+            ? services
+            : services.Add<BackupScheduler>().AddLoop<BackupScheduler>(static backups => backups.RunAsync);
+    }
+}

@@ -1,0 +1,178 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Node.Options;
+using Regatta.RaftLog;
+using Regatta.Server;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Gossip;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Site;
+
+namespace Regatta.Node.Startup;
+
+/// <summary>
+/// The startup step that opens the site's tables on this node. At the leader site it also creates missing tables that are listed
+/// in <c>tables.names</c>, or have a port in <c>etcd.listen</c>.
+/// </summary>
+internal sealed partial class TablesStartup(
+    NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    SiteLeadership leadership, GossipScheduler gossip, PrefilledTableCreator hidden, NodeOptions options, StartupStatus progress,
+    StartupCheck check, ILogger<TablesStartup> logger)
+{
+    /// <summary>
+    /// Opens the tables. A table that cannot be opened is recorded as a fault and does not fail the startup. Without a quorum, the node
+    /// serves its local data if that is safe, and <see cref="RunAsync"/> finishes the startup later.
+    /// </summary>
+    public async Task OpenTablesAsync(CancellationToken cancellationToken)
+    {
+        groups.Membership.GetLastGroupId = GetLastGroupId;
+        progress.Report(DescribeQuorumWait);
+        while (!await TryBarrierAsync(catalogue.Group, cancellationToken))
+        {
+            if (directory.MayLackWrites || !await reconciler.TryServeLocalAsync(cancellationToken))
+                continue;
+            served.IsServingBeforeQuorum = true;
+            LogNoMajority();
+            await gossip.GossipAtStartupAsync(cancellationToken);
+            return;
+        }
+
+        await CompleteAsync(cancellationToken);
+    }
+
+    /// <summary>
+    /// Opens and closes the node's tables to match the catalogue, until cancelled. Call this after <see cref="OpenTablesAsync"/>.
+    /// </summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (served.IsServingBeforeQuorum)
+            {
+                await BarrierAsync(catalogue.Group, cancellationToken);
+                await CompleteAsync(cancellationToken);
+                served.IsServingBeforeQuorum = false;
+            }
+
+            await WorkLoop.RunAllAsync([reconciler.RunAsync, check.RunAsync], cancellationToken);
+        }
+        finally
+        {
+            reconciler.Close();
+        }
+    }
+
+    /// <summary>Runs the startup steps that need a quorum. Call it after a read barrier has brought the catalogue up to date.</summary>
+    private async Task CompleteAsync(CancellationToken cancellationToken)
+    {
+        // First ask the other sites whether one of them was promoted to leader site while this site was down.
+        await gossip.GossipAtStartupAsync(cancellationToken);
+        progress.Report("opening the tables");
+        // Before creating tables, quarantine any Raft groups that are on disk but not in the catalogue. Otherwise a new table could get the
+        // same id as one of those groups.
+        await reconciler.ReconcileAsync(cancellationToken);
+        progress.Report(DescribeQuorumWait);
+        if (leadership.IsLeaderSite)
+            await CreateConfiguredTablesAsync(cancellationToken);
+        progress.Report("opening the tables");
+        await reconciler.ReconcileAsync(cancellationToken);
+        // If this node is recovering from a lost disk, make it a full member again once all tables are open. By then it has fetched
+        // everything that it acknowledged before the loss.
+        if (served.Snapshot.Faults.Count == 0)
+            directory.CompleteRecovery();
+        if (options.TablesEnabled && leadership.IsLeaderSite)
+            await hidden.CleanUpAtStartupAsync(cancellationToken);
+        await check.BeginAsync(cancellationToken);
+    }
+
+    /// <summary>
+    /// Returns the highest Raft group id in the catalogue, or null if this node has not opened all tables yet. See
+    /// <see cref="ISiteMembership.GetLastGroupId"/>.
+    /// </summary>
+    private long? GetLastGroupId()
+    {
+        try
+        {
+            CatalogueState state = catalogue.Read();
+            return reconciler.ReconciledRevision >= state.Revision && served.Snapshot.Faults.Count == 0
+                ? state.TablesIncludingRestores.Select(static table => table.GroupId).DefaultIfEmpty().Max()
+                : null;
+        }
+        catch (TableClosedException)
+        {
+            // The node is shutting down.
+            return null;
+        }
+    }
+
+    private string DescribeQuorumWait()
+    {
+        int peerCount = groups.Site.Nodes.Length - 1;
+        // The number of additional nodes that must become reachable to form a quorum.
+        int missing = ((peerCount + 1) / 2) - (peerCount - groups.Site.UnreachableNodeDescriptions.Length);
+        return missing > 0
+            ? $"waiting for {missing} of {peerCount} other nodes to form a majority"
+            : "waiting for a leader of the catalogue";
+    }
+
+    private async Task CreateConfiguredTablesAsync(CancellationToken cancellationToken)
+    {
+        // Skip the draft tables of staged releases (NAME@draft), because `regatta release init` creates those.
+        IEnumerable<string> etcdTables =
+            options.Etcd.Ports.Select(static port => port.Table).Where(static name => !StagedTableNames.IsDraft(name));
+        foreach (string name in options.TablesNames.Union(etcdTables))
+        {
+            CatalogueState state = catalogue.Read();
+            if (!state.HasTable(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
+            {
+                // Skip this table and serve the others: reaching the table limit must not prevent the node from starting.
+                LogNotCreated(name, TableCountLimit.TooManyTablesMessage(options.RaftNodeId, options.OpenFiles.MaxTables));
+                continue;
+            }
+
+            // Retrying is safe: if an earlier attempt created the table, the name is taken and no second table is created.
+            while (leadership.IsLeaderSite && !catalogue.Read().HasTable(name))
+            {
+                ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
+                cancellationToken.ThrowIfCancellationRequested();
+                if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
+                    throw new NodeStartException(
+                        $"table '{name}' (listed in tables.names or etcd.listen) could not be created: {outcome.Reason}");
+                await BarrierAsync(catalogue.Group, cancellationToken);
+            }
+        }
+    }
+
+    private static async Task BarrierAsync(ITableGroup group, CancellationToken cancellationToken)
+    {
+        while (!await TryBarrierAsync(group, cancellationToken))
+        {
+            // Wait until enough other nodes have started.
+        }
+    }
+
+    /// <summary>Runs a read barrier, which waits until this node has applied the group's committed entries.</summary>
+    /// <returns>False if the Raft group has had no leader for several seconds.</returns>
+    private static async Task<bool> TryBarrierAsync(ITableGroup group, CancellationToken cancellationToken)
+    {
+        BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);
+        cancellationToken.ThrowIfCancellationRequested();
+        return outcome.Succeeded || (outcome.Failure == GroupFailure.NoLeader && group.Fault is null)
+            ? outcome.Succeeded
+            : throw new NodeStartException(
+                $"the node cannot start, because the catalogue (Raft group {group.GroupId}) cannot be read: {outcome.Reason}");
+    }
+
+    [LoggerMessage(LogLevel.Warning,
+        "Node starts without a majority: it answers serializable reads from its own disk, with unknown staleness. "
+            + "If the other nodes are lost for good, see `regatta site recover`")]
+    private partial void LogNoMajority();
+
+    [LoggerMessage(LogLevel.Error, "Table {Table} of tables.names was not created: {Reason}")]
+    private partial void LogNotCreated(string table, string reason);
+}

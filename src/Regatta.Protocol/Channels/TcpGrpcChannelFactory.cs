@@ -1,0 +1,77 @@
+using System.Collections.Immutable;
+using System.Net;
+using System.Net.Security;
+using System.Net.Sockets;
+using Grpc.Net.Client;
+using Regatta.Security;
+using Regatta.Security.Connections;
+
+namespace Regatta.Protocol.Channels;
+
+/// <summary>Creates the gRPC channel to one node, and opens its connections. Thread-safe.</summary>
+internal sealed class TcpGrpcChannelFactory(Uri address, ChannelSettings settings, SocketReadCounter activity)
+{
+    private readonly Dialer _dialer = new(settings.ConnectTimeout, settings.Clock) { Mtu = new() };
+
+    public GrpcChannel Open()
+    {
+        UnsentRequestDetector handler = new(address.Scheme == Uri.UriSchemeHttps
+            ? new CertificateRenewalHandler(settings.Certificates, CreateHandler)
+            : CreateHandler(certificates: null));
+        return GrpcChannel.ForAddress(address, new GrpcChannelOptions
+        {
+            HttpHandler = settings.FormatVersion is { } version ? new FormatVersionHeaderHandler(version, handler) : handler,
+            DisposeHttpClient = true,
+            MaxReceiveMessageSize = settings.MaxReceiveBytes,
+            MaxSendMessageSize = null,
+        });
+    }
+
+    // The callback runs all phases, so that a failure in any of them leads to the next address. The handler skips its own TLS handshake
+    // when it gets an SslStream. Its ConnectTimeout stays off: that reports a cancellation, which looks like a call that failed midway.
+    private SocketsHttpHandler CreateHandler(Certificates? certificates) => new()
+    {
+        EnableMultipleHttp2Connections = true,
+        KeepAlivePingDelay = DeadConnectionDetector.GetHandlerPingDelay(settings.PingDelay),
+        KeepAlivePingTimeout = DeadConnectionDetector.HttpHandlerPingTimeout,
+        ConnectCallback = (context, token) => new(ConnectAsync(context.DnsEndPoint, certificates, token)),
+        PlaintextStreamFilter = static (context, _) => new(new Http2PrefaceStream(context.PlaintextStream)),
+        UseProxy = false,
+        InitialHttp2StreamWindowSize = settings.StreamWindowBytes,
+    };
+
+    private Task<Stream> ConnectAsync(DnsEndPoint target, Certificates? certificates, CancellationToken token)
+    {
+        Dialer dialer = _dialer with { Proxy = certificates is null ? null : settings.ProxySelector(address) };
+        return dialer.ConnectAsync(
+            settings.ConnectTo.GetValueOrDefault(target, target),
+            (socket, attemptToken) => HandshakeAsync(dialer, socket, certificates, attemptToken), token);
+    }
+
+    private async Task<Stream> HandshakeAsync(Dialer dialer, Socket socket, Certificates? certificates, CancellationToken token)
+    {
+        ActivityTrackingStream transport = new(socket, settings.ConnectTimeout, activity, settings.Clock);
+        Stream stream = transport;
+        try
+        {
+            if (certificates?.ForClient(address.IdnHost) is { } options)
+            {
+                options.ApplicationProtocols = [SslApplicationProtocol.Http2];
+                SslStream tls = new(transport);
+                stream = tls;
+                await dialer.RunPhaseAsync(ConnectPhase.Tls, phaseToken => tls.AuthenticateAsClientAsync(options, phaseToken), token)
+                    .ConfigureAwait(false);
+            }
+
+            await dialer.RunPhaseAsync(ConnectPhase.Http2Preface, phaseToken => Http2PrefaceStream.ExchangeAsync(stream, phaseToken), token)
+                .ConfigureAwait(false);
+            transport.EndHandshake(settings);
+            return stream;
+        }
+        catch
+        {
+            await stream.DisposeAsync().ConfigureAwait(false);
+            throw;
+        }
+    }
+}

@@ -1,8 +1,0 @@
-namespace Regatta.Protocol.Parsing;
-
-/// <summary>Limits the memory that a message takes while it is parsed.</summary>
-internal interface IParseBudget
-{
-    /// <summary>Reports the total that the message has taken so far. Throws to stop the parser.</summary>
-    void Charge(long bytes);
-}

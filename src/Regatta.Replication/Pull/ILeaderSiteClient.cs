@@ -1,0 +1,90 @@
+using Regatta.Core;
+using Regatta.Replication.Feed;
+using Regatta.Security;
+
+namespace Regatta.Replication.Pull;
+
+/// <summary>
+/// The client that a follower site uses to list the leader site's tables and stream their changes. Tests use a simulated implementation.
+/// Thread-safe.
+/// </summary>
+public interface ILeaderSiteClient
+{
+    /// <summary>Fetches the leader site's table names, and the id that tells its history apart from that of unrelated sites.</summary>
+    /// <exception cref="LeaderSiteException">The leader site does not answer.</exception>
+    Task<LeaderSiteTables> ListTablesAsync(CancellationToken cancellationToken);
+
+    /// <summary>
+    /// Streams a table's changes from the given position. The stream stays open for new changes. However, a leader site that runs Go
+    /// Regatta (jamf/regatta) closes it after the newest change.
+    /// </summary>
+    /// <exception cref="LeaderSiteException">The stream could not be opened, or has broken.</exception>
+    /// <exception cref="InvalidDataException">The leader site sent an invalid message.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled.</exception>
+    IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
+
+    /// <summary>
+    /// Asks the leader site for a history break that moves the table's revision past <c>aboveRevision</c>, and waits until that is done.
+    /// This site calls it before discarding writes, so that their revision numbers are not reused.
+    /// </summary>
+    /// <returns>
+    /// False if the other site cannot make history breaks: it runs Go Regatta, or it only serves as a data source for a forced promotion.
+    /// </returns>
+    /// <exception cref="LeaderSiteException">The leader site does not answer, or refuses the request.</exception>
+    Task<bool> RequestHistoryBreakAsync(string table, Guid history, long aboveRevision, CancellationToken cancellationToken);
+}
+
+/// <summary>The leader site's table names and history id.</summary>
+/// <param name="HistoryId">
+/// The random id that was generated when the first leader site was created. Null if the leader site runs Go Regatta, which has no such id.
+/// </param>
+/// <param name="Names">The names of its tables.</param>
+public sealed record LeaderSiteTables(Guid? HistoryId, IReadOnlyList<string> Names)
+{
+    /// <summary>The reserved table name that follower sites use to pull the catalogue. No other table can have this name.</summary>
+    public const string CatalogueTableName = "$catalogue";
+}
+
+/// <summary>A change feed message as a follower site receives it, with the current revision of the leader site's table.</summary>
+/// <param name="LeaderSiteRevision">The table's revision at the leader site when the message was sent.</param>
+/// <param name="Incarnation">
+/// The identity of the leader site's table, which changes when a table is recreated. Null if the leader site runs Go Regatta, or if the
+/// request contained no incarnation.
+/// </param>
+public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision, Incarnation? Incarnation)
+{
+    /// <summary>The revision up to which the sending site has compacted the table. See <see cref="CompactCommand"/>.</summary>
+    public long CompactedRevision { get; init; }
+
+    /// <summary>Whether the table takes part in staged releases at the leader site, as a staged table or as one of its rings.</summary>
+    public bool IsStaged { get; init; }
+}
+
+/// <summary>Why a request to the leader site failed.</summary>
+public enum LeaderSiteFailure
+{
+    /// <summary>The leader site is unreachable or temporarily not serving. The request can be retried.</summary>
+    Unreachable,
+
+    /// <summary>The leader site has no such table.</summary>
+    NoTable,
+
+    /// <summary>The leader site refuses the request.</summary>
+    Refused,
+
+    /// <summary>A snapshot is needed and could not be fetched.</summary>
+    NoSnapshot,
+}
+
+/// <summary>A request to the leader site failed. The message tells the operator why, and names the address.</summary>
+public sealed class LeaderSiteException(LeaderSiteFailure failure, string message, Exception? cause = null)
+    : Exception(UntrustedText.SanitizeLine(message), cause)
+{
+    public LeaderSiteFailure Failure { get; } = failure;
+
+    /// <summary>True if the connection failed, as opposed to the other node answering with an error.</summary>
+    public bool IsConnectionFailure { get; init; }
+
+    /// <summary>Whether this node has ended the stream itself, to continue at another node.</summary>
+    public bool IsNodeSwitch { get; init; }
+}

@@ -1,0 +1,179 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access.Oidc;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Access;
+
+/// <summary>
+/// This node's cache of the access rules and tokens, reloaded after every change to the catalogue. A follower site that is cut off keeps
+/// using the last known rules. Thread-safe.
+/// </summary>
+/// <param name="issuers">Verifies OpenID Connect ID tokens. Null if OpenID Connect is not configured.</param>
+internal sealed partial class AccessPolicyCache(
+    TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessPolicyCache> logger, OidcIssuerRegistry? issuers = null)
+{
+    /// <summary>How often to check for expired tokens. A stream stays open at most this long after its token expires.</summary>
+    private static readonly TimeSpan TokenExpiryCheckInterval = TimeSpan.FromSeconds(2);
+
+    private readonly Lock _gate = new();
+    private volatile bool _hasReceivedRules;
+    private AccessPolicy _policy = AccessPolicy.Unrestricted;
+
+    public AccessPolicy Policy => _hasReceivedRules || TryLoadInitialRules() ? GetCurrentPolicy() : AccessPolicy.AwaitingRules;
+
+    /// <summary>Raised when the rules, the tokens or the revoked keys change, or a token expires.</summary>
+    public WakeAllSignal Changed { get; } = new();
+
+    public Caller Identify(string token)
+    {
+        if (IdTokenVerifier.IsJwt(token))
+        {
+            return issuers is null
+                ? Caller.Refused("this node does not accept ID tokens, because access.oidc-issuer is not set")
+                : Policy.AdmitSignedIn(issuers.Verify(token));
+        }
+
+        return Policy.TokensByHash.TryGetValue(AccessRecords.HashToken(token), out StoredToken? stored)
+            ? stored.Identify(time)
+            : Caller.Refused("the token is unknown to this site: it may have been deleted");
+    }
+
+    /// <summary>Returns the identity in a certificate, or a refused caller if its key was revoked after the handshake.</summary>
+    public Caller Identify(Caller certificateIdentity) =>
+        Volatile.Read(ref _policy).CheckKeyRevocation(certificateIdentity) is { } revoked
+            ? Caller.Refused(revoked.Message)
+            : certificateIdentity;
+
+    public SignInInfo GetSignInInfo(Caller caller) =>
+        new(issuers?.GetSignInInfo() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.RefusalReason ?? "" };
+
+    /// <summary>
+    /// Returns why the given site is not allowed to become the leader site, or null if it is allowed. Always returns null at a new follower
+    /// site that has not received the rules yet, because such a site trusts the nodes in its configuration. A site that catches up
+    /// after the loss of its Raft log uses the rules that it has.
+    /// </summary>
+    public ServerError? CheckPromoteRight(Caller site) =>
+        (served.HadCatalogue ? GetCurrentPolicy() : Policy) is var policy && policy != AccessPolicy.AwaitingRules
+        ? policy.CheckAccess(site, RequiredAccess.ForSite(AccessRights.Promote))
+            ?? (site.IsAuthenticated
+                ? AccessPolicy.CheckPlacement(policy.FindPlacement(site), RequiredAccess.ForSite(AccessRights.Promote))
+                : null)
+        : null;
+
+    /// <summary>Loads the access rules from the catalogue. Call it once before the node starts serving requests.</summary>
+    /// <exception cref="InvalidDataException">The stored rules cannot be read.</exception>
+    public void Load()
+    {
+        // Read under the lock, so that an older policy cannot overwrite a newer one.
+        lock (_gate)
+        {
+            SiteEpoch epoch = catalogue.Epoch;
+            Publish(catalogue.Read(AccessRecords.Read) with { Epoch = epoch });
+        }
+    }
+
+    /// <summary>
+    /// Reloads the rules after each catalogue change, until cancelled. Fails if the new rules cannot be read, because the cached rules
+    /// might grant rights that have been revoked.
+    /// </summary>
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        while (await catalogue.TryWaitForChangeAsync(Volatile.Read(ref _policy).Version, cancellationToken))
+            Load();
+    }
+
+    /// <summary>
+    /// Periodically looks for OpenID Connect ID tokens that are no longer valid. If it finds any, it makes all open streams check access
+    /// again. Runs until cancelled.
+    /// </summary>
+    public Task ExpireTokensAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
+        _ =>
+        {
+            if (issuers?.EvictExpired() == true)
+                ReauthorizeStreams();
+            return Task.CompletedTask;
+        },
+        TokenExpiryCheckInterval, time, logger, cancellationToken);
+
+    /// <summary>Makes all open streams check access again when one of Regatta's own tokens expires. Runs until cancelled.</summary>
+    public Task ExpireStoredTokensAsync(CancellationToken cancellationToken)
+    {
+        HashSet<string> expired = [];
+        return WorkLoop.RunAsync(
+            _ =>
+            {
+                DateTimeOffset now = time.GetUtcNow();
+                StoredToken[] tokens =
+                    [.. Volatile.Read(ref _policy).TokensByHash.Values.Where(static token => token.ExpiresAt is not null)];
+                HashSet<string> previouslyExpired = expired;
+                expired = [.. tokens.Where(token => token.ExpiresAt <= now).Select(static token => token.Hash)];
+                if (!expired.IsSubsetOf(previouslyExpired))
+                    ReauthorizeStreams();
+                // Poll instead of waiting for the next expiry, because the time of day can jump.
+                return Task.FromResult(tokens.Length > 0 ? TokenExpiryCheckInterval : TimeSpan.FromDays(1));
+            },
+            [Changed], time, logger, cancellationToken);
+    }
+
+    // Open streams check access again when the policy object changes, so replace it with a copy. The signal wakes the watches.
+    private void ReauthorizeStreams()
+    {
+        lock (_gate)
+            Volatile.Write(ref _policy, _policy with { });
+        Changed.Raise();
+    }
+
+    /// <summary>
+    /// Returns the cached policy. A policy without rules allows everything, so it is reloaded here if the catalogue has changed. Leaving
+    /// that to <see cref="RunAsync"/> could briefly expose tables that were just restored together with their rules.
+    /// </summary>
+    private AccessPolicy GetCurrentPolicy()
+    {
+        AccessPolicy policy = Volatile.Read(ref _policy);
+        if (!policy.Rules.IsEmpty || policy.Revision >= catalogue.Group.Reader.Revision)
+            return policy;
+        return TryLoad() ? Volatile.Read(ref _policy) : AccessPolicy.AwaitingRules;
+    }
+
+    /// <summary>Loads the rules if this node has received the catalogue by now. Returns whether the rules are loaded.</summary>
+    private bool TryLoadInitialRules()
+    {
+        if (served.HasCatalogue && TryLoad())
+            _hasReceivedRules = true;
+        return _hasReceivedRules;
+    }
+
+    private bool TryLoad()
+    {
+        try
+        {
+            Load();
+            return true;
+        }
+        catch (InvalidDataException)
+        {
+            // Safe to ignore: RunAsync reads the rules again, and stops the node if they are damaged.
+            return false;
+        }
+    }
+
+    private void Publish(AccessPolicy policy)
+    {
+        bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.Tokens.Count == _policy.Tokens.Count
+            && policy.Invitations.AdmitsSameAs(_policy.Invitations) && policy.RevokedKeyHashes.SetEquals(_policy.RevokedKeyHashes)
+            && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value)
+            && policy.PlacementsBySitePattern.Count == _policy.PlacementsBySitePattern.Count
+            && policy.PlacementsBySitePattern.All(_policy.PlacementsBySitePattern.Contains);
+        Volatile.Write(ref _policy, policy);
+        if (isSame)
+            return;
+        LogChanged(policy.Rules.Length, policy.Revision);
+        Changed.Raise();
+    }
+
+    [LoggerMessage(LogLevel.Information, "Access rules changed: {Rules} at revision {Revision} of the catalogue")]
+    private partial void LogChanged(int rules, long revision);
+}

@@ -1,0 +1,147 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// For each table that this node copies from another site, stores the revision at which the initial sync is complete
+/// (<see cref="InitialSyncTarget"/>). Changes are written to disk before they become visible. Thread-safe.
+/// </summary>
+/// <remarks>
+/// A table's entry is written before its files are created. A table without an entry was therefore created at this site, and needs no sync.
+/// The entry is kept after the sync, because a crash can roll the table back to an earlier revision.
+/// </remarks>
+internal sealed class InitialSyncStore
+{
+    private readonly Lock _gate = new();
+    private readonly string _path;
+    private readonly Dictionary<long, InitialSyncTarget> _targetsByGroup;
+    private volatile bool _isNewNode;
+
+    /// <exception cref="InvalidDataException">The file is damaged.</exception>
+    public InitialSyncStore(NodeDirectory directory)
+    {
+        _path = directory.InitialSyncTargetsPath;
+        ArrivalFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new ArrivalFile(IsNew: false, []);
+        (_isNewNode, HadCatalogue) = (stored.IsNew, stored.HadCatalogue);
+        _targetsByGroup = stored.Groups.ToDictionary(static group => group.Key, static group => new InitialSyncTarget(group.Value));
+    }
+
+    /// <summary>
+    /// True until this node has finished its initial sync of the catalogue and all tables. Tables created later do not reset it.
+    /// </summary>
+    public bool IsNew => _isNewNode;
+
+    /// <summary>Whether the catalogue on this node was complete before <see cref="ExpectResync"/>.</summary>
+    public bool HadCatalogue { get; private set; }
+
+    public InitialSyncTarget Get(long groupId)
+    {
+        lock (_gate)
+            return _targetsByGroup.GetValueOrDefault(groupId) ?? new InitialSyncTarget(0);
+    }
+
+    /// <summary>
+    /// Records that this node is new and needs an initial sync of the catalogue. At a follower site, call this before creating the
+    /// catalogue's Raft group.
+    /// </summary>
+    public void ExpectCatalogue()
+    {
+        lock (_gate)
+        {
+            (_isNewNode, HadCatalogue) = (true, false);
+            ExpectGroups([CatalogueKeys.CatalogueGroupId], existingGroupIds: []);
+        }
+    }
+
+    /// <summary>Records that all groups on the disk need another sync, because they lose their latest changes with the Raft log.</summary>
+    public void ExpectResync(long[] existingGroupIds)
+    {
+        lock (_gate)
+        {
+            (_isNewNode, HadCatalogue) = (true, HadCatalogue || !_isNewNode);
+            ExpectGroups(existingGroupIds, existingGroupIds);
+        }
+    }
+
+    /// <summary>Records that new Raft groups need an initial sync from another site. Call this before creating them.</summary>
+    /// <param name="newGroupIds">The ids of the new groups.</param>
+    /// <param name="existingGroupIds">
+    /// The ids of the existing groups. Old entries for any other id are removed, because a deleted group's id can be reused.
+    /// </param>
+    public void ExpectGroups(IReadOnlyCollection<long> newGroupIds, IReadOnlyCollection<long> existingGroupIds)
+    {
+        lock (_gate)
+        {
+            long[] removedGroupIds = [.. _targetsByGroup.Keys.Except(existingGroupIds)];
+            if (removedGroupIds.Length + newGroupIds.Count == 0)
+                return;
+            foreach (long groupId in removedGroupIds)
+                _targetsByGroup.Remove(groupId);
+            foreach (long groupId in newGroupIds)
+                _targetsByGroup[groupId] = new InitialSyncTarget(InitialSyncTarget.UnknownRevision);
+            Write(_isNewNode, GetTargetRevisions());
+        }
+    }
+
+    /// <summary>
+    /// Records the revision that each group must reach to finish its initial sync. Keeps the lowest one reported for a group.
+    /// </summary>
+    public void RecordTargets(IEnumerable<(long GroupId, long Revision)> targets)
+    {
+        lock (_gate)
+        {
+            Dictionary<long, long> next = GetTargetRevisions();
+            bool isChanged = false;
+            foreach ((long groupId, long revision) in targets.Where(target => target.Revision < next.GetValueOrDefault(target.GroupId)))
+                (next[groupId], isChanged) = (revision, true);
+            if (!isChanged)
+                return;
+            Write(_isNewNode, next);
+            foreach ((long groupId, long revision) in next)
+                _targetsByGroup[groupId].TargetRevision = revision;
+        }
+    }
+
+    /// <summary>Records that the initial sync of all tables has finished, which clears <see cref="IsNew"/>.</summary>
+    public void RecordAllArrived()
+    {
+        lock (_gate)
+        {
+            Write(isNew: false, GetTargetRevisions());
+            _isNewNode = false;
+        }
+    }
+
+    private static ArrivalFile Decode(string path, byte[] content)
+    {
+        try
+        {
+            return JsonSerializer.Deserialize(content, ArrivalJson.Default.ArrivalFile) is { Groups: not null } file
+                ? file
+                : throw new JsonException("It lists no groups.");
+        }
+        catch (JsonException e)
+        {
+            throw new InvalidDataException(
+                $"{path} is damaged, and has no intact mirror. Start the node with an empty data directory. "
+                    + "If it has joined with a token, it needs a new one from `regatta site invite --add`.", e);
+        }
+    }
+
+    private Dictionary<long, long> GetTargetRevisions() =>
+        _targetsByGroup.ToDictionary(static group => group.Key, static group => group.Value.TargetRevision);
+
+    private void Write(bool isNew, Dictionary<long, long> groups) => MirroredFile.Write(
+        _path, JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups, HadCatalogue), ArrivalJson.Default.ArrivalFile));
+}
+
+/// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>
+/// <param name="Groups">For each table, by Raft group id, the revision at which its initial sync is complete.</param>
+internal sealed record ArrivalFile(bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false);
+
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(ArrivalFile))]
+internal sealed partial class ArrivalJson : JsonSerializerContext;

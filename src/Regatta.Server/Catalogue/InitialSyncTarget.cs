@@ -1,0 +1,34 @@
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// Holds the revision that this node must reach to finish its initial sync of a table or the catalogue. This target is the leader site's
+/// revision at the start of the sync. Until then the local copy is incomplete, and clients cannot read it. Thread-safe.
+/// </summary>
+/// <param name="targetRevision">The initial value of <see cref="TargetRevision"/>.</param>
+internal sealed class InitialSyncTarget(long targetRevision)
+{
+    /// <summary>
+    /// The value of <c>TargetRevision</c> until this node learns the leader site's revision. No table reaches it, so the initial sync
+    /// cannot finish before then.
+    /// </summary>
+    public const long UnknownRevision = long.MaxValue;
+
+    private long _targetRevision = targetRevision;
+
+    /// <summary>
+    /// The revision that the table must reach before it is served, or 0 if this site created the table. The value only decreases, for
+    /// example from <c>UnknownRevision</c> to the leader site's revision. <see cref="InitialSyncStore"/> persists each new value before
+    /// setting it.
+    /// </summary>
+    public long TargetRevision
+    {
+        get => Volatile.Read(ref _targetRevision);
+        set
+        {
+            if (Interlocked.Exchange(ref _targetRevision, value) != value)
+                Changed.Raise();
+        }
+    }
+
+    public WakeAllSignal Changed { get; } = new();
+}

@@ -1,0 +1,79 @@
+namespace Regatta.Server.Catalogue;
+
+/// <summary>
+/// Limits how many table views (consistent read snapshots) can be open at once for one kind of API call. Also lets callers wait until all
+/// of those views are closed. Thread-safe.
+/// </summary>
+/// <param name="maxViews">The maximum number of open views.</param>
+/// <param name="callName">The name of the API call, for error messages.</param>
+internal sealed class OpenViewLimiter(int maxViews, string callName)
+{
+    private readonly Lock _gate = new();
+    private TaskCompletionSource _allViewsClosed = CreateCompletedSource();
+    private int _openCount;
+
+    private SemaphoreSlim FreeSlots { get; } = new(maxViews);
+
+    public int OpenCount => Volatile.Read(ref _openCount);
+
+    public Task WaitForIdleAsync(CancellationToken cancellationToken)
+    {
+        lock (_gate)
+            return _allViewsClosed.Task.WaitAsync(cancellationToken);
+    }
+
+    /// <summary>Reserves a slot for one open view. Dispose the result when the view is closed.</summary>
+    /// <exception cref="ServerException">The limit is reached.</exception>
+    public IDisposable Acquire() => FreeSlots.Wait(0) ? Enter() : throw LimitReachedError();
+
+    /// <summary>Like <see cref="Acquire"/>, but first waits for a free slot until the token is cancelled.</summary>
+    public async ValueTask<IDisposable> AcquireAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            await FreeSlots.WaitAsync(cancellationToken);
+            return Enter();
+        }
+        catch (OperationCanceledException)
+        {
+            return Acquire();
+        }
+    }
+
+    private ServerException LimitReachedError() =>
+        new(ErrorKind.ResourceExhausted, $"too many {callName} calls are running on this node (the limit is {maxViews}); try again later");
+
+    private ViewSlot Enter()
+    {
+        lock (_gate)
+        {
+            if (_openCount++ == 0)
+                _allViewsClosed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            return new ViewSlot(this);
+        }
+    }
+
+    private static TaskCompletionSource CreateCompletedSource()
+    {
+        TaskCompletionSource completed = new();
+        completed.SetResult();
+        return completed;
+    }
+
+    private void Release()
+    {
+        lock (_gate)
+        {
+            FreeSlots.Release();
+            if (--_openCount == 0)
+                _allViewsClosed.SetResult();
+        }
+    }
+
+    private sealed class ViewSlot(OpenViewLimiter owner) : IDisposable
+    {
+        private OpenViewLimiter? _owner = owner;
+
+        public void Dispose() => Interlocked.Exchange(ref _owner, null)?.Release();
+    }
+}

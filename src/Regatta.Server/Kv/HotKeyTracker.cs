@@ -1,0 +1,175 @@
+using System.Runtime.InteropServices;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Kv;
+
+/// <summary>
+/// Estimates which keys and tables get the most calls on this node. It samples every 32nd call and counts the keys with the Misra-Gries
+/// algorithm (1982). This finds every key whose share of the samples exceeds 1 / <see cref="MaxTrackedKeys"/>. Thread-safe.
+/// </summary>
+internal sealed class HotKeyTracker(TimeProvider time)
+{
+    public const int MaxTrackedKeys = 512;
+
+    // One in this many calls is sampled. Must be a power of two.
+    private const int CallsPerSample = 32;
+
+    private const int MaxReportedEntries = 100;
+    private const int MaxKeyBytes = 1024;
+    private const int MaxTrackedTables = 10_000;
+
+    private static readonly TimeSpan SamplingPeriod = TimeSpan.FromSeconds(5);
+
+    [ThreadStatic]
+    private static int _callCount;
+
+    private readonly Lock _gate = new();
+    private PeriodCounts _currentPeriod = new(time.GetTimestamp());
+    private PeriodCounts? _previousPeriod;
+
+    /// <summary>Call this for every write. Only a sample of the calls is counted in the statistics.</summary>
+    public void Record(ByteString table, TableCommand command)
+    {
+        if (IsSampled() && FirstKey(command) is { } key)
+            Add(table, key, isWrite: true);
+    }
+
+    /// <summary>Call this for every read. Only a sample of the calls is counted in the statistics.</summary>
+    public void Record(ByteString table, Query query)
+    {
+        if (IsSampled() && FirstKey(query) is { } key)
+            Add(table, key, isWrite: false);
+    }
+
+    /// <summary>Returns the busiest keys and tables on this node over the last five to ten seconds.</summary>
+    public HotKeysResponse GetReport()
+    {
+        lock (_gate)
+        {
+            RotateIfDue();
+            double seconds = Math.Max(time.GetElapsedTime((_previousPeriod ?? _currentPeriod).StartedAt).TotalSeconds, 1);
+            return Merge([.. new[] { _previousPeriod, _currentPeriod }.OfType<PeriodCounts>()
+                .Select(counts => counts.ToRates(CallsPerSample / seconds))]);
+        }
+    }
+
+    /// <summary>Merges the reports of several nodes by adding up the call rates of each key and table. Keeps only the busiest.</summary>
+    public static HotKeysResponse Merge(IReadOnlyList<HotKeysResponse> parts)
+    {
+        HotKeysResponse sum = new();
+        sum.Keys.AddRange(Merge(parts.SelectMany(static part => part.Keys)).Take(MaxReportedEntries));
+        sum.Tables.AddRange(Merge(parts.SelectMany(static part => part.Tables)).Take(MaxReportedEntries));
+        return sum;
+    }
+
+    private static IEnumerable<HotKey> Merge(IEnumerable<HotKey> rates) => rates.GroupBy(static rate => (rate.Table, rate.Key))
+        .Select(static group => new HotKey
+        {
+            Table = group.Key.Table,
+            Key = group.Key.Key,
+            ReadsPerSecond = group.Sum(static rate => rate.ReadsPerSecond),
+            WritesPerSecond = group.Sum(static rate => rate.WritesPerSecond),
+        })
+        .OrderByDescending(static rate => rate.ReadsPerSecond + rate.WritesPerSecond);
+
+    private static bool IsSampled() => (++_callCount & (CallsPerSample - 1)) == 0;
+
+    private static ReadOnlyMemory<byte>? FirstKey(Query query) => query switch
+    {
+        Query.Paged paged => paged.Range.Keys.Start,
+        Query.Sorted sorted => sorted.Selection.Keys.Start,
+        _ => FirstKey(((Query.Transaction)query).Command),
+    };
+
+    private static ReadOnlyMemory<byte>? FirstKey(TableCommand command) => command switch
+    {
+        PutCommand put => put.Key,
+        DeleteRangeCommand delete => delete.Range.Start,
+        TxnCommand { Success: [var first, ..] } => first.Keys().Start,
+        TxnCommand { Compares: [var first, ..] } => first.Keys.Start,
+        _ => default(ReadOnlyMemory<byte>?),
+    };
+
+    private void Add(ByteString table, ReadOnlyMemory<byte> key, bool isWrite)
+    {
+        // Calls are counted before they are validated, so skip overlong table names and keys, which would only waste memory.
+        if (table.Length > TableName.MaxLength || key.Length > MaxKeyBytes)
+            return;
+        lock (_gate)
+        {
+            RotateIfDue();
+            _currentPeriod.Add(table, WireBytes.Wrap(key), isWrite);
+        }
+    }
+
+    private void RotateIfDue()
+    {
+        if (time.GetElapsedTime(_currentPeriod.StartedAt) < SamplingPeriod)
+            return;
+        // After a long idle time, the previous period is too old to report.
+        _previousPeriod = time.GetElapsedTime(_currentPeriod.StartedAt) < 2 * SamplingPeriod ? _currentPeriod : null;
+        _currentPeriod = new PeriodCounts(time.GetTimestamp());
+    }
+
+    private sealed class PeriodCounts(long startedAt)
+    {
+        private readonly Dictionary<(ByteString Table, ByteString Key), (int Reads, int Writes)> _keys = [];
+        private readonly Dictionary<ByteString, (int Reads, int Writes)> _tables = [];
+
+        public long StartedAt => startedAt;
+
+        public void Add(ByteString table, ByteString key, bool isWrite)
+        {
+            if (_tables.Count < MaxTrackedTables || _tables.ContainsKey(table))
+                Add(_tables, table, isWrite);
+            if (_keys.Count >= MaxTrackedKeys && !_keys.ContainsKey((table, key)))
+                DecrementAll();
+            else
+                Add(_keys, (table, key), isWrite);
+        }
+
+        public HotKeysResponse ToRates(double factor)
+        {
+            HotKeysResponse rates = new();
+            rates.Keys.AddRange(_keys.Select(entry => new HotKey
+            {
+                Table = entry.Key.Table.ToStringUtf8(),
+                Key = entry.Key.Key,
+                ReadsPerSecond = entry.Value.Reads * factor,
+                WritesPerSecond = entry.Value.Writes * factor,
+            }));
+            rates.Tables.AddRange(_tables.Select(entry => new HotKey
+            {
+                Table = entry.Key.ToStringUtf8(),
+                ReadsPerSecond = entry.Value.Reads * factor,
+                WritesPerSecond = entry.Value.Writes * factor,
+            }));
+            return rates;
+        }
+
+        private static void Add<TKey>(Dictionary<TKey, (int Reads, int Writes)> counts, TKey key, bool isWrite)
+            where TKey : notnull
+        {
+            ref (int Reads, int Writes) count = ref CollectionsMarshal.GetValueRefOrAddDefault(counts, key, out _);
+            if (isWrite)
+                count.Writes++;
+            else
+                count.Reads++;
+        }
+
+        /// <summary>The decrement step of Misra-Gries: subtracts one call from every key, and drops the keys that reach zero.</summary>
+        private void DecrementAll()
+        {
+            foreach (((ByteString, ByteString) key, (int reads, int writes)) in _keys.ToArray())
+            {
+                if (reads + writes == 1)
+                    _keys.Remove(key);
+                else
+                    _keys[key] = reads >= writes ? (reads - 1, writes) : (reads, writes - 1);
+            }
+        }
+    }
+}

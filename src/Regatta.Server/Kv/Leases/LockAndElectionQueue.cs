@@ -1,0 +1,200 @@
+using System.Collections.Immutable;
+using System.Globalization;
+using System.Text;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Events;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Kv.Writes;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.Leases;
+
+/// <summary>A caller's position in the queue of a lock or election (<see cref="LockAndElectionQueue"/>): its key and lease.</summary>
+/// <param name="CreateRevision">The key's create revision. It grows from holder to holder, so it can serve as a fencing token.</param>
+internal sealed record LockQueueEntry(ReadOnlyMemory<byte> Key, long CreateRevision, long Lease);
+
+/// <summary>
+/// The queues of waiters that implement locks and elections. Each caller puts a key with its lease under the queue's name; the key with the
+/// lowest create revision is first and holds the lock. etcd's client libraries use the same keys. Works at any site. Thread-safe.
+/// </summary>
+internal sealed class LockAndElectionQueue(
+    Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, ServedTables tables,
+    ServerOptions options)
+{
+    /// <summary>If a caller supplies no lease, it gets a new one with this TTL in seconds, as in etcd.</summary>
+    private const long DefaultLeaseTtlSeconds = 60;
+
+    private readonly FreshnessRequirement _linearizable = new(options.Etcd.Linearizable);
+    private readonly LocalLockWaiters _localWaiters = new();
+
+    /// <summary>Adds the caller to the queue, and completes when the caller is first in line and so holds the lock.</summary>
+    /// <param name="lease">The lease to attach the caller's key to, or 0 to grant a new lease.</param>
+    /// <param name="leavesOnFailure">
+    /// Whether a failed or cancelled call deletes its key, as in etcd. This is unsafe if the client retries at another node, because the
+    /// retry might hold the lock by then. A key that already held the lock before this call is never deleted.
+    /// </param>
+    /// <exception cref="ServerException">The lease has ended, or an operation on the table has failed.</exception>
+    public async Task<(ReplyHeader Header, LockQueueEntry Entry)> AcquireAsync(
+        Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
+    {
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
+        // Authorize the call as a whole, not each of its reads and writes. Otherwise we could not remove the caller's key from the queue if
+        // its auth token expired during the wait.
+        call.PreauthorizedCaller = access.GetCaller(call);
+        if (lease == 0)
+            (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultLeaseTtlSeconds);
+        byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
+        EtcdRangeQuery keySelection = new(KeyRange.Single(key));
+        (_, TxnResult enqueued) = await WriteIfCreatedAtAsync(
+            call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { Lease = lease }, [new TxnOp.Select(keySelection)]);
+        // That transaction's reply is not sent, so do not hold its memory during the wait.
+        call.ReplyMemory.TrimReservation(0);
+        KeyRecord? existing = enqueued.Succeeded ? null : ((TxnOpResult.Range)enqueued.Responses[0]).Records[0];
+        LockQueueEntry entry = new(key, existing?.Header.CreateRevision ?? enqueued.Revision, lease);
+        bool mayHaveBeenFirst = existing is not null;
+        try
+        {
+            if (existing is not null && !existing.Value.Span.SequenceEqual(value.Span))
+                await ProclaimAsync(call, table, entry, value);
+            // If this call created the key, first wait for the earlier callers on this node. If the key already existed, it might hold the
+            // lock, so check its position at once. Until we know that it does not hold the lock, we cannot delete it on failure.
+            await (existing is null
+                ? _localWaiters.RunInOrderAsync(table, name, entry.CreateRevision, WaitUntilFirstAsync, call.Cancellation)
+                : WaitUntilFirstAsync());
+            reauthorize();
+
+            // Check that the key still exists, because its lease can expire during the wait. Also reject a key created before a history
+            // break. Its create revision is its fencing token, and the lost writes might have given other holders higher tokens.
+            ReadResult finalRead = await reads.ExecuteAsync(call, table, new Query.Sorted(keySelection), _linearizable);
+            return finalRead.Page!.Records is [var record] && record.Header.CreateRevision == entry.CreateRevision
+                && entry.CreateRevision > tables.Get(table).Group.Reader.Break.Revision
+                ? (finalRead.Header, entry)
+                : throw new ServerException(ErrorKind.LeaseEndedInQueue, ServerError.LeaseNotFound.Message);
+        }
+        catch (Exception) when (leavesOnFailure && !mayHaveBeenFirst)
+        {
+            await CleanUpAsync(call, table, entry);
+            throw;
+        }
+
+        // Watches only the preceding key, so that an unlock wakes a single waiter. If that was the only earlier key, its deletion makes the
+        // caller first, and no further read is needed.
+        async Task WaitUntilFirstAsync()
+        {
+            EtcdRangeQuery earlier = ByCreateRevision(name, EtcdSortOrder.Descending) with { MaxCreateRevision = entry.CreateRevision - 1 };
+            while (await reads.ExecuteAsync(
+                call, table, new Query.Sorted(earlier), _linearizable) is { Page.Records: [var predecessor] } read)
+            {
+                mayHaveBeenFirst = false;
+                if (await WaitForDeletionAsync(table, predecessor.Key, read.Header.Revision, call.Cancellation) && !read.Page.More)
+                    return;
+            }
+        }
+    }
+
+    /// <summary>Returns the first key in a queue (the lock holder or election leader), or null if the queue is empty.</summary>
+    public async Task<(ReplyHeader Header, KeyRecord? First)> GetHolderAsync(Call call, ByteString table, ByteString name)
+    {
+        ReadResult read =
+            await reads.ExecuteAsync(call, table, new Query.Sorted(ByCreateRevision(name, EtcdSortOrder.Ascending)), _linearizable);
+        return (read.Header, read.Page!.Records.FirstOrDefault());
+    }
+
+    /// <summary>
+    /// Yields the queue's first key (the lock holder or election leader), then yields an update whenever the holder or its value changes.
+    /// Runs until the call ends.
+    /// </summary>
+    public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
+    {
+        Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
+        call.PreauthorizedCaller = access.GetCaller(call);
+        KeyRecord? last = null;
+        while (true)
+        {
+            (ReplyHeader header, KeyRecord? first) = await GetHolderAsync(call, table, name);
+            reauthorize();
+            if (first is not null && !(first.Header == last?.Header && first.Key.Span.SequenceEqual(last.Key.Span)))
+                yield return (header, last = first);
+            await foreach ((ReplyHeader eventHeader, WatchEvent change) in
+                watches.WatchChangesAsync(table, KeysOf(name), header.Revision, call.Cancellation))
+            {
+                if (first is not null && !first.Key.Span.SequenceEqual(change.Key.Span))
+                    continue;
+                if (change.IsDelete)
+                    break;
+                reauthorize();
+                yield return (eventHeader, last = first = change.Record);
+            }
+        }
+    }
+
+    /// <summary>Changes the value of the caller's key.</summary>
+    /// <returns>The reply header, or null if the key has been deleted or now belongs to another caller.</returns>
+    public async Task<ReplyHeader?> ProclaimAsync(Call call, ByteString table, LockQueueEntry entry, ReadOnlyMemory<byte> value)
+    {
+        TxnOp.Put put = new(entry.Key, value, WantPrevious: false) { Lease = entry.Lease };
+        (ReplyHeader header, TxnResult result) = await WriteIfCreatedAtAsync(call, table, entry.Key, entry.CreateRevision, put, []);
+        return result.Succeeded ? header : null;
+    }
+
+    public async Task<ReplyHeader> LeaveAsync(Call call, ByteString table, LockQueueEntry entry)
+    {
+        TxnOp.DeleteRange delete = new(KeyRange.Single(entry.Key), WantPrevious: false, WantCount: true);
+        return (await WriteIfCreatedAtAsync(call, table, entry.Key, entry.CreateRevision, delete, [])).Header;
+    }
+
+    private static KeyRange KeysOf(ByteString name) =>
+        KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
+
+    private static EtcdRangeQuery ByCreateRevision(ByteString name, EtcdSortOrder order) =>
+        new(KeysOf(name), Limit: 1) { Target = EtcdSortTarget.CreateRevision, Order = order };
+
+    private async Task<(ReplyHeader Header, TxnResult Result)> WriteIfCreatedAtAsync(
+        Call call, ByteString table, ReadOnlyMemory<byte> key, long revision, TxnOp then, ImmutableArray<TxnOp> otherwise)
+    {
+        Compare created = new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.CreateRevision, default, revision);
+        WriteResult result = await writes.ExecuteAsync(call, table, new TxnCommand([created], [then], otherwise) { IsEtcd = true });
+        return (result.Header, (TxnResult)result.Result);
+    }
+
+    /// <summary>
+    /// Deletes the key of a failed call. If left in the queue, the key would block other waiters as long as its lease is renewed.
+    /// </summary>
+    private async Task CleanUpAsync(Call call, ByteString table, LockQueueEntry entry)
+    {
+        call.IsCleaningUp = true;
+        try
+        {
+            await LeaveAsync(call, table, entry);
+        }
+        catch (ServerException e) when (e.Error.GeneralKind is ErrorKind.Unknown or ErrorKind.DeadlineExceeded)
+        {
+            // Report an unknown outcome, so that the client does not retry. Our delete might still be applied, and would then release the
+            // lock that the retry had acquired.
+            throw new ServerException(ErrorKind.ProposalLost, RaftErrors.UnknownOutcomeMessage);
+        }
+        catch (ServerException)
+        {
+            // Best effort: the key is deleted anyway when its lease ends.
+        }
+    }
+
+    /// <summary>Waits for a deletion of the key after the given revision.</summary>
+    /// <returns>False if the watch ended early, in which case the key might still exist.</returns>
+    private async Task<bool> WaitForDeletionAsync(
+        ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
+    {
+        await foreach ((_, WatchEvent change) in watches.WatchChangesAsync(table, KeyRange.Single(key), after, cancellationToken))
+        {
+            if (change.IsDelete)
+                return true;
+        }
+
+        return false;
+    }
+}

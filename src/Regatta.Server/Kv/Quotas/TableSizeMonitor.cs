@@ -1,0 +1,125 @@
+using System.Collections.Concurrent;
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Sites;
+
+namespace Regatta.Server.Kv.Quotas;
+
+/// <summary>At the leader site: measures the tables that have a size quota. Thread-safe.</summary>
+internal sealed partial class TableSizeMonitor(
+    QuotaCache quotas, ServedTables served, SiteLeadership leadership, ReadScheduler scheduler, TimeProvider time,
+    ILogger<TableSizeMonitor> logger)
+{
+    private static readonly TimeSpan UpdateInterval = TimeSpan.FromSeconds(5);
+
+    private readonly ConcurrentDictionary<ServedTable, TableSizeTracker> _sizes = new();
+    private readonly Lock _startGate = new();
+
+    /// <summary>
+    /// Returns the table's size tracker, creating it if necessary. For a small table, the initial scan finishes before this returns.
+    /// </summary>
+    public TableSizeTracker GetOrStart(ServedTable table)
+    {
+        if (Find(table) is { } size)
+            return size;
+        lock (_startGate)
+            return Find(table) ?? (_sizes[table] = Start(table));
+    }
+
+    public IEnumerable<SizeQuota> GetUsage() => quotas.Current.ToMessage().Sizes.Select(quota =>
+        FindMeasuredTable(quota.Table) is { } table && Find(table)?.Bytes is { } used ? new SizeQuota(quota) { UsedBytes = used } : quota);
+
+    /// <summary>Starts tracking the size of every table that has a size quota. Does nothing at a follower site.</summary>
+    /// <returns>A task that completes when the initial scans of those tables have finished.</returns>
+    public Task MeasureAsync() => Task.WhenAll([.. GetMeasuredTables().Select(table => GetOrStart(table).InitialScan)]);
+
+    /// <summary>
+    /// Keeps the set of measured tables up to date, until cancelled. A table is measured while it has a size quota and this site is the
+    /// leader site.
+    /// </summary>
+    public async Task RunAsync(CancellationToken stopping)
+    {
+        await WorkLoop.RunAsync(UpdateAsync, [served.TablesPublished], time, logger, stopping);
+        await StopAsync(_sizes.Keys);
+    }
+
+    private async Task<TimeSpan> UpdateAsync(CancellationToken stopping)
+    {
+        await StopAsync(_sizes.Keys.Except(GetMeasuredTables()));
+        foreach (ServedTable table in GetMeasuredTables())
+            GetOrStart(table);
+        return UpdateInterval;
+    }
+
+    private async Task StopAsync(IEnumerable<ServedTable> tables)
+    {
+        foreach (ServedTable table in tables.OrderBy(static table => table.Group.GroupId))
+        {
+            if (!_sizes.TryRemove(table, out TableSizeTracker? size))
+                continue;
+            size.Counter.Stop();
+            await size.InitialScan;
+        }
+    }
+
+    private IEnumerable<ServedTable> GetMeasuredTables() => quotas.Current.Sizes.Keys.Select(FindMeasuredTable).OfType<ServedTable>();
+
+    /// <summary>
+    /// Returns the table to measure for a quota: the named table, or its draft if it is staged. Null at a follower site, or if the table is
+    /// unavailable.
+    /// </summary>
+    private ServedTable? FindMeasuredTable(string name)
+    {
+        ServedTable? table = leadership.IsLeaderSite ? served.Snapshot.Find(name) : null;
+        if (table is { Group.Reader.Staging.IsStaged: true })
+            table = served.Snapshot.Find(StagedTableNames.DraftOf(name));
+        return table is { IsInitialSyncDone: true, Group.Fault: null } ? table : null;
+    }
+
+    /// <summary>
+    /// Returns the table's size tracker, or null if it has no valid one, for example after a snapshot has replaced its store.
+    /// </summary>
+    private TableSizeTracker? Find(ServedTable table) =>
+        _sizes.TryGetValue(table, out TableSizeTracker? size) && !size.Counter.IsInvalid && table.Group.Reader.Size == size.Counter
+            ? size
+            : null;
+
+    private TableSizeTracker Start(ServedTable table)
+    {
+        TableSizeTracker? previous = _sizes.GetValueOrDefault(table);
+        previous?.Counter.Invalidate();
+        TableSizeCounter counter = new();
+        Task scan = ScanAsync(table.Name, table.Group.Reader.StartCountingSize(counter), counter);
+        return new TableSizeTracker(counter, Task.WhenAll(scan, previous?.InitialScan ?? Task.CompletedTask));
+    }
+
+    private async Task ScanAsync(string name, ITableView view, TableSizeCounter counter)
+    {
+        try
+        {
+            using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(default));
+            await scheduler.RunAsync(units => SizeScan.Advance(cursor, counter, units), isLarge: false, CancellationToken.None);
+        }
+        catch (TableClosedException)
+        {
+            counter.Invalidate();
+        }
+        catch (Exception e)
+        {
+            // Do not retry, because another scan would fail too. Keep the partial count: it underestimates the table's size, but still lets
+            // the quota limit the table's growth.
+            LogScanFailed(name, e);
+        }
+        finally
+        {
+            view.Dispose();
+        }
+    }
+
+    [LoggerMessage(LogLevel.Error, "Size scan failed: the quota of table {Table} counts only the keys before the damage")]
+    private partial void LogScanFailed(string table, Exception e);
+}

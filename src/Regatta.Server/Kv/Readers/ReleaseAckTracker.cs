@@ -1,0 +1,131 @@
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Server.Kv.Readers;
+
+/// <summary>An application's acceptance or rejection of the table content that it has read.</summary>
+/// <param name="RejectionReason">The application's reason for rejecting the content, or null if it accepts it.</param>
+/// <param name="ClientAddress">The address that the answer came from.</param>
+internal sealed record ReleaseAck(string Application, string? RejectionReason, string ClientAddress, bool CanReject)
+{
+    private const int MaxTextLength = 200;
+
+    public static string SanitizeName(string application) => application.Length == 0 ? "" : ShortText.Sanitize(application, MaxTextLength);
+
+    public static ReleaseAck FromRequest(AcknowledgeRequest request, string connection, bool canReject) =>
+        new(SanitizeName(request.Application), request.Rejected
+            ? ShortText.Sanitize(request.Reason, MaxTextLength)
+            : null, connection, canReject);
+}
+
+internal enum ReleaseAckState
+{
+    /// <summary>The reader has accepted the release, or does not send acknowledgements at all.</summary>
+    AcceptedOrExempt,
+
+    Pending,
+    Rejected,
+
+    /// <summary>The client has sent its verdict on the release, but lacks the right to reject releases.</summary>
+    Unauthorized,
+
+    /// <summary>
+    /// The client sees none of the release's changes, because hotfixes (writes sent to all rings at once) override them. The client need
+    /// not accept the release, and does not count as evidence that the release is healthy.
+    /// </summary>
+    Overridden,
+}
+
+/// <summary>
+/// Tracks which applications have told this node that they accept or reject the current release of a table. A rejection cannot be
+/// withdrawn. Not thread-safe.
+/// </summary>
+internal sealed class ReleaseAckTracker
+{
+    /// <summary>
+    /// The maximum number of applications whose rejection of a release is recorded. The same limit applies per node, per health report and
+    /// per ring. A release plan's <c>max-rejections</c> must be lower, or it could never be exceeded.
+    /// </summary>
+    public const int MaxRejections = 50;
+
+    private const int MaxApplications = 10_000;
+
+    // Each application's answer to the current release. Rejections have their own map and size limit, so that a flood of acceptances cannot
+    // crowd them out.
+    private readonly Dictionary<string, ReleaseAck> _rejections = [];
+    private readonly Dictionary<string, ReleaseAck> _otherAcks = [];
+
+    // These maps are kept across releases. _acceptedPreviousContent records whether each application accepted the table's previous content.
+    // _applicationByConnection records which application uses each connection.
+    private readonly Dictionary<string, bool> _acceptedPreviousContent = [];
+    private readonly Dictionary<string, string> _applicationByConnection = [];
+
+    public void BeginRelease()
+    {
+        foreach (ReleaseAck ack in _otherAcks.Values.Concat(_rejections.Values))
+            RecordPreviousContentAck(ack);
+        _rejections.Clear();
+        _otherAcks.Clear();
+    }
+
+    /// <summary>
+    /// Records whether an application accepted or rejected earlier content of the table, rather than the release in progress.
+    /// </summary>
+    public void RecordPreviousContentAck(ReleaseAck ack)
+    {
+        // Applications never deregister, so clear the maps when they are full. A running application is added again after it next accepts
+        // or rejects the table's content.
+        if (Math.Max(_acceptedPreviousContent.Count, _applicationByConnection.Count) >= MaxApplications)
+        {
+            _acceptedPreviousContent.Clear();
+            _applicationByConnection.Clear();
+        }
+
+        _acceptedPreviousContent[ack.Application] = ack.RejectionReason is null;
+        if (ack.RejectionReason is null)
+            _applicationByConnection[ack.ClientAddress] = ack.Application;
+    }
+
+    /// <summary>Whether the application was already rejecting the table's content before the current release.</summary>
+    public bool WasAlreadyRejecting(string application) => !_acceptedPreviousContent.GetValueOrDefault(application, true);
+
+    /// <summary>Records that an application accepts or rejects the release in progress.</summary>
+    /// <returns>
+    /// False if the answer was ignored. This happens when an application rejects a rollback, but is not known to have accepted the table's
+    /// previous content either.
+    /// </returns>
+    public bool Add(ReleaseAck ack, bool isRollback)
+    {
+        if (isRollback && ack.RejectionReason is not null && !_acceptedPreviousContent.GetValueOrDefault(ack.Application))
+            return false;
+        if (ack is { RejectionReason: not null, CanReject: true })
+        {
+            if (_rejections.Count < MaxRejections && _rejections.TryAdd(ack.Application, ack))
+                _otherAcks.Remove(ack.Application);
+        }
+        else if (_otherAcks.Count < MaxApplications && !_rejections.ContainsKey(ack.Application))
+        {
+            _otherAcks[ack.Application] = ack;
+        }
+
+        return true;
+    }
+
+    public ReleaseAckState GetState(ReaderId reader)
+    {
+        string? name = reader.Application.Length > 0 ? reader.Application : _applicationByConnection.GetValueOrDefault(reader.Address);
+        return name is null ? ReleaseAckState.AcceptedOrExempt
+            : _rejections.ContainsKey(name) ? ReleaseAckState.Rejected
+            : !_otherAcks.TryGetValue(name, out ReleaseAck? ack) ? ReleaseAckState.Pending
+            : ack.CanReject ? ReleaseAckState.AcceptedOrExempt
+            : ReleaseAckState.Unauthorized;
+    }
+
+    public void WriteTo(TableFeedback feedback)
+    {
+        feedback.Accepted = (uint)_otherAcks.Values.Count(static ack => ack.RejectionReason is null);
+        feedback.Rejections.AddRange(_rejections.Values.Select(ToRejection));
+        feedback.Denied = _otherAcks.Values.Where(static ack => ack.RejectionReason is not null).Select(ToRejection).FirstOrDefault();
+
+        static Rejection ToRejection(ReleaseAck ack) => new() { Application = ack.Application, Reason = ack.RejectionReason };
+    }
+}

@@ -1,0 +1,86 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Watches;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.Routing;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>A point in the history of one incarnation of a table, from which a watch can continue at any node of any site.</summary>
+internal sealed record WatchResumePoint(Incarnation Incarnation, WatchStart Start);
+
+/// <summary>The position from which a paged listing continues.</summary>
+/// <param name="WatchOrigin">Where a watch must start in order to see every change made since the first page was read.</param>
+internal sealed record ListCursor(WatchResumePoint WatchOrigin, ReadOnlyMemory<byte> LastKey);
+
+/// <summary>
+/// Lists the keys with a prefix, one page per call. The node keeps no state between calls, so later pages can come from a newer revision
+/// than the first page, but never from an older one. A watch that starts just after the first page's revision therefore misses no change.
+/// Thread-safe.
+/// </summary>
+internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency sessions, RingAlias alias, ServerOptions options)
+{
+    private static readonly ServerError HistoryChangedError =
+        new(ErrorKind.Compacted,
+            "the listing cannot continue, because the table was replaced or had a history break; start again at the first page");
+
+    /// <summary>Returns the key range and the freshness requirement for reading the next page.</summary>
+    /// <param name="cursor">The cursor from the previous page, or null for the first page.</param>
+    public (KeyRange Keys, FreshnessRequirement Recency) PlanNextPage(
+        ByteString table, ReadOnlyMemory<byte> prefix, FreshnessRequirement recency, ListCursor? cursor)
+    {
+        KeyRange keys = KeyRange.WithPrefix(prefix);
+        if (cursor is null)
+            return (keys, recency);
+        if (!keys.Contains(cursor.LastKey.Span))
+            throw ServerError.Invalid(
+                "the cursor does not match the requested prefix; send the same prefix with every page").ToException();
+        if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } served
+            && MustRestart(alias.GetReadSource(served), cursor.WatchOrigin))
+            throw HistoryChangedError.ToException();
+        if (alias.Resolve(tables.Find(table))?.IsFromOtherRing(cursor.WatchOrigin.Start.Revision - 1) == true)
+            throw new ServerException(ErrorKind.Compacted,
+                "the listing cannot continue: its earlier pages came from another ring, "
+                + "and this site may serve a different release; start again at the first page");
+        // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
+        ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).MaxKeyBytes
+            ? KeyRange.WithPrefix(cursor.LastKey).End
+            : (byte[])[.. cursor.LastKey.Span, 0];
+        return (keys.StartingAt(successor), recency with
+        {
+            MinRevision = Math.Max(recency.MinRevision, cursor.WatchOrigin.Start.Revision - 1),
+        });
+    }
+
+    /// <summary>Returns a listing's origin: the point just after its first page's revision, from which a watch misses no change.</summary>
+    /// <exception cref="ServerException">The earlier pages are from another incarnation of the table.</exception>
+    public WatchResumePoint GetWatchOrigin(ByteString table, in ReplyHeader page, ListCursor? cursor)
+    {
+        Incarnation incarnation = sessions.IncarnationOf(table, page) ?? throw ServerError.TableNotFound.ToException();
+        WatchResumePoint origin = cursor?.WatchOrigin ?? new(incarnation, new WatchStart(page.Revision + 1, EventsToSkip: 0, Chain: null));
+        return origin.Incarnation == incarnation ? origin : throw HistoryChangedError.ToException();
+    }
+
+    /// <summary>
+    /// Whether a watch on this node can still deliver every change made since the client read the first page of a listing. Returns false if
+    /// in doubt.
+    /// </summary>
+    public bool CanResume(ByteString table, WatchResumePoint origin)
+    {
+        if (tables.Find(table) is not { } served || served.Incarnation != origin.Incarnation)
+            return false;
+        ITableReader source = alias.GetReadSource(served).Group.Reader;
+        long listedRevision = origin.Start.Revision - 1;
+        return listedRevision >= Math.Max(source.Break.Revision, source.CompactRevision) && source.Staging.OwnsRevision(listedRevision)
+            && Math.Max(listedRevision, 1) >= source.ReadChainHash(source.Revision).OldestRevision;
+    }
+
+    /// <summary>
+    /// Whether a listing that began at this point must start over, because the point comes from another deployment or precedes the table's
+    /// latest history break. Waiting for this node to catch up would not help.
+    /// </summary>
+    private static bool MustRestart(ServedTable table, WatchResumePoint point) =>
+        table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;
+}

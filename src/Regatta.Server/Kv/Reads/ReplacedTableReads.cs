@@ -1,0 +1,73 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>Keeps reads working while a restore or <c>import --replace</c> switches a table to new content. Thread-safe.</summary>
+internal sealed class ReplacedTableReads(
+    ServedTables tables, TableCatalogue catalogue, IGroupHost groups, ReadFreshnessGate freshness, CallDeadlinePool deadlines,
+    TimeProvider time)
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(5);
+
+    /// <summary>Decides whether the old table may answer a read, while this node still fetches its replacement.</summary>
+    /// <param name="source">The old table, or its ring's copy if it is staged.</param>
+    /// <returns>What the read still needs from <c>source</c>, or null if it needs the replacement.</returns>
+    public async ValueTask<FreshnessRequirement?> AdmitAsync(
+        Call call, ServedTable replacement, ServedTable source, Query query, FreshnessRequirement recency)
+    {
+        // Waiting for a revision or a watermark would not help, because the old table receives no more changes.
+        bool isStaged = source.Group.Reader.Staging.IsStaged;
+        if (Math.Max(recency.MinRevision, query.Revision) > source.Group.Reader.Revision
+            || (recency.MaxStalenessMs > 0 && (isStaged || !freshness.IsFreshEnough(recency.MaxStalenessMs, source))))
+            return null;
+        return recency.Consistency switch
+        {
+            ReadConsistency.Local => recency,
+            ReadConsistency.Site when !isStaged && await IsLatestAtSiteAsync(call, replacement, source) =>
+                recency with { Consistency = ReadConsistency.Local },
+            _ => null,
+        };
+    }
+
+    /// <summary>Whether a read failed because its table was replaced while it ran.</summary>
+    /// <param name="snapshot">The tables that this node served when the read began.</param>
+    public bool ShouldRetry(ServedTableSet snapshot, ByteString name, in FreshnessRequirement recency, Exception failure)
+    {
+        bool isTransient = failure is TableClosedException or ServerException { Error.Kind: ErrorKind.Unavailable or ErrorKind.NoLeader };
+        if (!isTransient || tables.CloseError is not null)
+            return false;
+        return recency.ReplacedGroupId != 0
+            ? tables.FindReplaced(name)?.Group.GroupId != recency.ReplacedGroupId
+            : snapshot.TryGet(name.Span, out ServedTable? table) && catalogue.FindTombstone(table.Group.GroupId) is { ReplacedBy: > 0 };
+    }
+
+    public async Task DelayRetryAsync(CallDeadline deadline)
+    {
+        await Task.Delay(RetryDelay, time, deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (deadline.Token.IsCancellationRequested)
+            throw deadline.NotArrivedError("the table was replaced, and this node has not opened the new one yet");
+    }
+
+    /// <summary>
+    /// Whether this node's copy of the old table has everything that a node of this site served before the call. No node serves the
+    /// replacement below its first revision. If the site has switched, this waits until this node has too.
+    /// </summary>
+    private async Task<bool> IsLatestAtSiteAsync(Call call, ServedTable replacement, ServedTable old)
+    {
+        // A copy of a table of Go Regatta has no first revision. The old table's DeletionAwareGroup would fail the barrier below.
+        if (replacement.FirstRevision == 0 || !groups.TryGet(old.Group.GroupId, out ITableGroup? oldGroup))
+            return false;
+        using CallDeadline deadline = deadlines.Start(call);
+        await replacement.Group.ReadBarrierOrThrowAsync(deadline);
+        if (replacement.Group.Reader.Revision < replacement.FirstRevision && (await oldGroup.ReadBarrierAsync(deadline.Token)).Succeeded)
+            return true;
+        await replacement.WaitForInitialSyncAsync(time, deadline.Token);
+        return false;
+    }
+}

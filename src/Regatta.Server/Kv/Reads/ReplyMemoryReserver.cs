@@ -1,0 +1,146 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Kv.Reads;
+
+/// <summary>
+/// Reserves memory in advance for replies that cannot be dropped and read again: those of writes, and those that the leader site sends.
+/// Their size is predicted from this node's replica, so concurrent writes and lag can make them larger. Thread-safe.
+/// </summary>
+internal sealed class ReplyMemoryReserver(ServedTables tables, ReadScheduler scheduler, SortedReads sorted, ServerOptions options)
+{
+    // The work of finding one record, in the scheduler's units.
+    private const int WorkUnitsPerRecord = 512;
+
+    public async ValueTask ReserveForwardedAsync(Call call, ByteString table, TableCommand command)
+    {
+        // A reply of the native API has at most a page of ranges, and a page of previous values.
+        long maxBytes = command is TxnCommand { IsEtcd: true } ? sorted.MaxResponseBytes : 2 * options.PageBytes;
+        await ReserveAsync(call, await EstimateBytesAsync(call, table, OperationsOf(command), maxBytes));
+    }
+
+    public async ValueTask ReserveForwardedAsync(Call call, ByteString table, Query.Paged query)
+    {
+        RangeQuery range = query.Range;
+        TxnOp.Select read = new(new EtcdRangeQuery(range.Keys, range.Limit, query.Revision, range.KeysOnly, range.CountOnly));
+        await ReserveAsync(call, await EstimateBytesAsync(call, table, [read], options.PageBytes));
+    }
+
+    /// <summary>Reserves memory for the reply to a transaction of etcd's API, before it is proposed.</summary>
+    /// <exception cref="ServerException">The reply would be too large.</exception>
+    public async ValueTask ReserveEtcdAsync(Call call, ByteString table, TxnCommand txn)
+    {
+        long bytes = await EstimateBytesAsync(call, table, OperationsOf(txn), sorted.MaxResponseBytes + 1);
+        if (bytes > sorted.MaxResponseBytes)
+        {
+            throw new ServerException(
+                ErrorKind.ResourceExhausted,
+                $"the response would be larger than {sorted.MaxResponseBytes >> 20} MiB; nothing was written; "
+                    + "read or change fewer keys at a time, or do not set prev_kv");
+        }
+
+        await ReserveAsync(call, bytes);
+    }
+
+    private static ValueTask ReserveAsync(Call call, long bytes) =>
+        bytes > IReplyMemoryBudget.MaxUnreservedBytes
+            ? call.ReplyMemory.ReserveAsync(Math.Min(bytes, call.ReplyMemory.MaxReplyBytes), call.Cancellation)
+            : default;
+
+    /// <returns>The operations of both branches, or none if the command returns no records.</returns>
+    private static TxnOp[] OperationsOf(TableCommand command) => command switch
+    {
+        PutCommand { WantPrevious: true } put => [new TxnOp.Put(put.Key, put.Value, WantPrevious: true)],
+        DeleteRangeCommand { WantPrevious: true } delete => [new TxnOp.DeleteRange(delete.Range, WantPrevious: true, WantCount: true)],
+        TxnCommand txn when txn.Operations.Any(static operation => ReturnedSelection(operation) is not null) => [.. txn.Operations],
+        _ => [],
+    };
+
+    private static EtcdRangeQuery? ReturnedSelection(TxnOp operation) => operation switch
+    {
+        TxnOp.Put { WantPrevious: true } put => new EtcdRangeQuery(KeyRange.Single(put.Key)),
+        TxnOp.DeleteRange { WantPrevious: true } delete => new EtcdRangeQuery(delete.Keys),
+        TxnOp.Range { CountOnly: false } range => new EtcdRangeQuery(range.Keys, range.Limit, KeysOnly: range.KeysOnly),
+        TxnOp.Select { Selection.CountOnly: false } read => read.Selection,
+        _ => null,
+    };
+
+    /// <summary>Yields the size of each record in the reply, and 0 for each record that it looked at in vain.</summary>
+    private static IEnumerable<long> RecordSizes(ITableReader table, TxnOp[] operations)
+    {
+        using ITableView newest = table.OpenView();
+        List<TxnOp.Put> puts = [];
+        foreach (TxnOp operation in operations)
+        {
+            if (ReturnedSelection(operation) is { } read)
+            {
+                using ITableView? past = read.Revision > 0 && read.Revision >= table.CompactRevision && read.Revision < newest.Revision
+                    && table.Staging.OwnsRevision(read.Revision) ? table.OpenViewAt(read.Revision) : null;
+                foreach (long size in RecordSizes(past ?? newest, read))
+                    yield return size;
+                // A read also sees the transaction's earlier puts.
+                for (int i = 0; operation is TxnOp.Select && i < puts.Count; i++)
+                    yield return read.Keys.Contains(puts[i].Key.Span) ? Size(read, puts[i].Key.Length, puts[i].Value.Length) : 0;
+            }
+
+            if (operation is TxnOp.Put put)
+                puts.Add(put);
+        }
+    }
+
+    private static IEnumerable<long> RecordSizes(ITableView view, EtcdRangeQuery read)
+    {
+        if (read.Keys.IsSingle)
+        {
+            bool isFound = view.TryGet(read.Keys.Start.Span, out _, out ReadOnlyMemory<byte> value);
+            yield return isFound ? Size(read, read.Keys.Start.Length, value.Length) : 0;
+            yield break;
+        }
+
+        using ITableCursor cursor = view.Scan(read.Keys);
+        for (long remaining = read.Limit > 0 ? read.Limit : long.MaxValue; remaining > 0 && cursor.MoveNext(); remaining--)
+            yield return Size(read, cursor.Key.Length, cursor.Value.Length);
+        yield return 0;
+    }
+
+    private static long Size(EtcdRangeQuery read, long keyBytes, long valueBytes) =>
+        PageSize.RecordOverheadBytes + keyBytes + (read.KeysOnly ? 0 : valueBytes);
+
+    private ValueTask<long> EstimateBytesAsync(Call call, ByteString name, TxnOp[] operations, long maxBytes) =>
+        operations.Length > 0 && tables.Find(name) is { } table
+            ? SumAsync(RecordSizes(table.Group.Reader, operations), maxBytes, call.Cancellation)
+            : default;
+
+    private async ValueTask<long> SumAsync(IEnumerable<long> sizes, long maxBytes, CancellationToken cancellationToken)
+    {
+        long bytes = 0;
+        using IEnumerator<long> enumerator = sizes.GetEnumerator();
+        try
+        {
+            await scheduler.RunAsync(Advance, isLarge: false, cancellationToken);
+        }
+        catch (Exception e)
+            when (e is TableClosedException or RevisionCompactedException || ServerError.FromStorageException(e) is not null)
+        {
+            // The call may not need this replica. If it does, it fails with a better error.
+        }
+
+        return Math.Min(bytes, maxBytes);
+
+        bool Advance(long units)
+        {
+            for (; units > 0; units -= WorkUnitsPerRecord + enumerator.Current)
+            {
+                if (bytes >= maxBytes || !enumerator.MoveNext())
+                    return true;
+                bytes += enumerator.Current;
+            }
+
+            return false;
+        }
+    }
+}

@@ -1,0 +1,158 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Purges;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Reports;
+using Regatta.Tables;
+using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
+
+namespace Regatta.Server.Operations;
+
+/// <summary>
+/// Starts the purge of a table's history from all sites, and lists the places that might still hold that history. See decision 0064.
+/// Thread-safe.
+/// </summary>
+internal sealed class HistoryPurgeAdmin(
+    Authorizer access, AccessPolicyCache control, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    WriteGate gate, SiteHealthQueries reports, RevisionPropagationCheck revisions, CallDeadlinePool deadlines)
+{
+    private static readonly ServerError NotLeaderSiteError =
+        ServerError.Precondition(
+            "a purge cannot be started at a follower site; use a node of the leader site, which purges the table's history at all sites");
+
+    public async Task<PurgeResponse> PurgeAsync(Call call, PurgeRequest request)
+    {
+        access.Authorize(call, RequiredAccess.Admin(request.Table));
+        call.AuditDetail = $"through revision {request.Through}{(request.DryRun ? ", dry run" : "")}";
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        gate.ThrowIfHoldingWrites();
+        if (!gate.IsLeaderSite)
+            throw NotLeaderSiteError.ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        while (true)
+        {
+            await reconciler.CatchUpAsync(deadline);
+            ServedTable? table = await GetPurgeableTableAsync(request, deadline);
+            PurgeOrder[] orders = catalogue.Read(PurgeOrder.ReadAll);
+            PurgeOrder? previous = orders.FirstOrDefault(order => order.Table == request.Table);
+            PurgeOrder next = new(request.Table, table?.Incarnation.Number ?? 0, table is null ? 0 : (long)request.Through, Guid.NewGuid());
+            bool wasRequested = previous?.Incarnation == next.Incarnation && previous.Through >= next.Through;
+            if (wasRequested)
+                next = next with { Through = previous!.Through };
+            if (!request.DryRun && !await TryWriteAsync(next.ToReplaceTxn(previous), deadline))
+                continue;
+
+            PurgeResponse reply = new() { Through = (ulong)next.Through, WasOrdered = wasRequested };
+            if (table is not null)
+                reply.Revision = (ulong)table.Group.Reader.Revision;
+            reply.Remnants.AddRange(request.DryRun && wasRequested
+                ? await FindRemnantsAsync(next, orders[^1].Id, call.Cancellation)
+                : ListRemnants(next, next.Id, differing: []));
+            return reply;
+        }
+    }
+
+    /// <summary>Looks up the table, and throws if it cannot be purged as requested.</summary>
+    /// <returns>The table to purge, or null if it has been deleted.</returns>
+    private async Task<ServedTable?> GetPurgeableTableAsync(PurgeRequest request, CallDeadline deadline)
+    {
+        (string name, CatalogueState state) = (request.Table, catalogue.Read());
+        ServedTable? table = !state.HasTable(name) && catalogue.WasDeleted(name) ? null : served.Get(ByteString.CopyFromUtf8(name));
+        if (table is not null)
+            await gate.GetWritable(table).Group.BarrierBeforeWriteAsync(deadline);
+        if (table is { Group.Reader.Staging.IsStaged: true }
+            || state.TablesIncludingRestores.Any(other => other.FinalName != name && StagedTableNames.TableOf(other.FinalName) == name))
+        {
+            throw ServerError.Precondition(
+                $"cannot purge table '{name}': it uses staged releases, which keep old values for rollbacks; "
+                + $"first turn off staged releases with `regatta release remove {StagedTableNames.TableOf(name)}`").ToException();
+        }
+
+        if (table is { IsReadOnly: true } || state.Restores.Any(restore => restore.Name == name))
+            throw ServerError.Precondition(
+                $"cannot purge table '{name}' while it is being restored or imported; try again when that has finished").ToException();
+        return table is not null && ValidateRevision(table, request) is { } error ? throw ServerError.Invalid(error).ToException() : table;
+    }
+
+    private static string? ValidateRevision(ServedTable table, PurgeRequest request) => request.Through switch
+    {
+        _ when !request.HasThrough =>
+            $"name the last revision to purge, such as the one that deleted the value; the table is at {table.Group.Reader.Revision}",
+        0 => null,
+        var through when through > (ulong)table.Group.Reader.Revision =>
+            $"the table is at revision {table.Group.Reader.Revision}, and has no revision {through} yet",
+        var through when through < (ulong)table.FirstRevision || table.Group.Reader.MayHaveDiscarded((long)through) =>
+            $"the table was restored, recreated or recovered after revision {through}, so a deleted value may be back; "
+                + $"check that, "
+                + $"then purge through revision {Math.Max(table.FirstRevision, table.Group.Reader.Break.Revision)} or a later one",
+        _ => null,
+    };
+
+    private async Task<bool> TryWriteAsync(TxnCommand order, CallDeadline deadline)
+    {
+        ProposalOutcome outcome = await gate.ConfirmLeaseAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
+        return outcome.Result is TxnResult result ? result.Succeeded : throw RaftErrors.FromProposal(outcome, deadline);
+    }
+
+    private async Task<IEnumerable<Remnant>> FindRemnantsAsync(PurgeOrder order, Guid latestOrderId, CancellationToken cancellationToken)
+    {
+        if (order.Through == 0)
+        {
+            await reports.FetchAsync(cancellationToken);
+            return ListRemnants(order, latestOrderId, differing: []);
+        }
+
+        // Also check that each site's history matches ours. A site that has diverged can reach revision order.Through without ever applying
+        // the write that deleted the unwanted value.
+        RevisionSitesResponse comparison = await revisions.CheckSitesAsync(
+            new RevisionSitesRequest { Table = ByteString.CopyFromUtf8(order.Table) }, (ulong)order.Through, cancellationToken);
+        return ListRemnants(
+            order, latestOrderId, [.. comparison.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)]);
+    }
+
+    private IEnumerable<Remnant> ListRemnants(PurgeOrder order, Guid latestOrderId, RevisionAtSite[] differing)
+    {
+        ILookup<ByteString, Remnant> unconfirmed =
+            differing.ToLookup(static site => site.Id, static site => new Remnant { What = site.Reason });
+        SiteReport[] siteReports = [.. reports.ListWithPositions().Sites];
+        // Also list sites that are in the catalogue but not in the health reports. The reports omit a site once it has stopped reporting
+        // and another site uses its name, but its disks might still hold the data.
+        foreach (SiteNodeRecord formerNode in catalogue.AllSiteNodes()
+            .ExceptBy(siteReports.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
+        {
+            string remedy =
+                $"`regatta site forget {formerNode.Site:N} --force` and `regatta limit set site-tables {formerNode.Site:N} unlimited`";
+            yield return new()
+            {
+                Site = formerNode.SiteName,
+                What = $"the site's former disks: erase them, then run {remedy}",
+                NeedsOperator = true,
+            };
+        }
+
+        foreach (SiteReport site in siteReports)
+        {
+            Remnant[] reported = [.. PurgeReports.RemnantsAt(site, order.Table, CommandMessages.Id(latestOrderId))];
+            foreach (Remnant remnant in reported.Any(static remnant => !remnant.NeedsOperator)
+                ? reported
+                : reported.Concat(unconfirmed[site.Id]))
+                yield return new Remnant(remnant) { Site = site.Name, Table = "" };
+        }
+
+        foreach (Placement forgotten in control.Policy.PlacementsBySitePattern.Values.Where(static placement => placement.IsSiteForgotten))
+            yield return new Remnant
+            {
+                Site = forgotten.SitePattern,
+                What = "the site was forgotten, so the purge cannot reach it",
+                NeedsOperator = true,
+            };
+    }
+}

@@ -1,0 +1,115 @@
+using Google.Protobuf;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv;
+using Regatta.Server.Kv.Leases;
+using Regatta.Server.Operations.Health;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Server.Sites.Relays;
+using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Routing;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Sites.Witnesses;
+
+namespace Regatta.Server.Operations;
+
+/// <summary>Answers the requests that the other nodes of this site send through <see cref="PeerRpcClient"/>. Thread-safe.</summary>
+internal sealed class PeerRequestHandler(
+    NodeAdminClient nodes, NodeAddresses addresses, ServedTables tables, TableHashing hashing, SiteFollower follower,
+    ReplicationAdmin following, WatermarkRefresher probes, Lessor lessor, HotKeyTracker hotKeys, InitialSyncTracker arrivals,
+    GoWriteForwarder goWrites, WitnessNodeVoter voter, TableRevisionInventory inventory,
+    NodeHealthCheck check, PeerReportSync peerReports, ReplicationCycleDetector cycles, TableRetirement retirement,
+    NodeStallDetector progress, ServerOptions options)
+{
+    private readonly InFlightPeerRequests _inFlightRequests = new();
+
+    public async Task<ReadOnlyMemory<byte>> HandleAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return (await HandleAsync(NodeRequest.Parser.ParseFrom(request.Span), cancellationToken)).ToByteArray();
+        }
+        catch (ServerException e)
+        {
+            return new NodeResponse { Refusal = new Refusal { Code = (int)e.Error.GeneralKind, Message = e.Message } }.ToByteArray();
+        }
+    }
+
+    private async Task<NodeResponse> HandleAsync(NodeRequest request, CancellationToken token) => request switch
+    {
+        { Member: not null } => new() { Member = nodes.LocalMember() },
+        { Hash: { } hash } => await HashAsync(request.Id, hash, hashing.HashAsync, token),
+        { Chain: { } chain } => await HashAsync(request.Id, chain, hashing.GetChainHashAsync, token),
+        { HasWithdrawn: true } => CancelRequest(request.Withdrawn),
+        { Following: not null } => new() { Following = following.GetLocalStatus() },
+        { Catalogue: not null } => new() { Catalogue = follower.PauseGate.GetVerdict() },
+        { Adopt: { } adopt } =>
+            following.AdoptLocally(tables.GetEvenIfSyncing(adopt.Table)) is { } error ? throw error.ToException() : new() { Adopt = new() },
+        { Reach: { } reach } => new() { Reach = new() { Reaches = await CanPullAsync(reach.Table.ToStringUtf8(), token) } },
+        { Trace: { } trace } => new() { Trace = await cycles.ForwardUpstreamAsync(trace, token) },
+        { TableLimit: not null } => new() { TableLimit = new() { Most = options.OpenFiles.MaxTables } },
+        { RevisionAt: { } at } => new() { RevisionAt = new() { Revision = (ulong)RevisionAt(at) } },
+        { Probe: not null } => new() { Probe = await probes.GetWatermarksAsync() },
+        { EtcdUrl: { } url } => new() { EtcdUrl = new() { Url = addresses.EtcdUrlOf(url.Table.ToStringUtf8()) } },
+        { ReplicationUrl: not null } => new() { ReplicationUrl = nodes.ReplicationUrl },
+        { LeaseTime: { } leases } => new() { LeaseTime = await GetLeaseTimeAsync(leases, token) },
+        { Reports: { } query } => new() { Reports = peerReports.Handle(query) },
+        { Health: not null } => new() { Health = check.Run() },
+        { HotKeys: not null } => new() { HotKeys = hotKeys.GetReport() },
+        { Arrivals: { } groups } => new() { Arrivals = arrivals.Handle(groups) },
+        { HoldWrites: { } hold } => SetWritesHeld(hold.Holds),
+        { Retire: { } retire } => await retirement.HandleAsync(retire, token),
+        { Vote: { } vote } => RespondIfOpen(() => new() { Vote = voter.Vote(vote) }),
+        { Inventory: not null } => RespondIfOpen(() => new() { Inventory = inventory.GetLocal() }),
+        _ => throw ServerError.Invalid(
+            $"node {options.RaftNodeId} did not recognize a request from another node of its site; "
+            + "run the same build of Regatta on all nodes").ToException(),
+    };
+
+    /// <summary>Whether a table would be replicated if this node became its Raft leader.</summary>
+    private async Task<bool> CanPullAsync(string table, CancellationToken token) =>
+        progress.GetStallError(table: null) is null && await follower.CanReachUpstreamAsync(table, token);
+
+    private async Task<NodeResponse> HashAsync(
+        ByteString id, TableHashRequest request, Func<ServedTable, long, CancellationToken, Task<ReplicaHashes>> hash,
+        CancellationToken token)
+    {
+        ServedTable table = tables.GetEvenIfSyncing(request.Table);
+        ReplicaHashes hashes =
+            await _inFlightRequests.RunAsync(id, cancellation => hash(table, (long)request.Revision, cancellation), token);
+        return hashes.Failure is { } failure ? throw failure.ToException() : new NodeResponse { Hash = hashes.ToMessage() };
+    }
+
+    private async Task<LeaseTimeResponse> GetLeaseTimeAsync(LeaseTimeRequest request, CancellationToken token)
+    {
+        TimeSpan[] remaining = await lessor.GetRemainingAsync(tables.Get(request.Table), request.Ids, request.Renews, token)
+            ?? throw ServerError.NoLeader.ToException();
+        return new() { LeftMs = { remaining.Select(static ttl => (long)Math.Ceiling(ttl.TotalMilliseconds)) } };
+    }
+
+    private long RevisionAt(RevisionAtRequest request) =>
+        RevisionTimes.RevisionAt(tables.Get(request.Table).Group.Reader, DateTimeOffset.FromUnixTimeMilliseconds(request.TimeMs));
+
+    private NodeResponse RespondIfOpen(Func<NodeResponse> respond)
+    {
+        tables.ThrowIfClosed();
+        return respond();
+    }
+
+    private NodeResponse SetWritesHeld(bool isHeld)
+    {
+        goWrites.SetPaused(isHeld);
+        return new NodeResponse();
+    }
+
+    private NodeResponse CancelRequest(ByteString id)
+    {
+        _inFlightRequests.Cancel(id);
+        return new NodeResponse();
+    }
+}

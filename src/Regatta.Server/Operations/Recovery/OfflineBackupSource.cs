@@ -1,0 +1,50 @@
+using Regatta.Backups;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Operations.Backups;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Recovery;
+
+/// <summary>Lets a backup read tables from a stopped node's data directory. Reports their staleness as unknown.</summary>
+/// <param name="checkpoint">Copies a table's files to a directory, which must exist until the backup has finished.</param>
+internal sealed class OfflineBackupSource(
+    DataDirectorySummary disk, CatalogueCopy catalogue,
+    Func<string, CancellationToken, (string Directory, SnapshotManifest Manifest)> checkpoint)
+    : IBackupSource
+{
+    public string? NodeName => null;
+
+    public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken) =>
+        disk.Tables.FirstOrDefault(static table => table.HasDiverged) is { } diverged
+            ? throw new IOException(
+                $"table '{diverged.Name}' has diverged from the other nodes on this disk: use another disk, or name tables with --tables")
+            : Task.FromResult(catalogue);
+
+    public Task<IBackupSnapshot?> OpenSnapshotAsync(string table, CancellationToken cancellationToken)
+    {
+        if (disk.Tables.FirstOrDefault(entry => entry.Name == table) is not { } diskTable)
+            return Task.FromResult<IBackupSnapshot?>(null);
+        if (diskTable.Problem is { } problem)
+            throw new IOException($"table '{table}' is missing on this disk: {problem.TrimEnd('.')}. Name the others with --tables");
+        (string directory, SnapshotManifest manifest) = checkpoint(table, cancellationToken);
+        TableFiles files = BackupManifestMessages.ToMessage(manifest, diskTable.Epoch);
+        files.StalenessMs = BackedUpTable.UnknownStaleness;
+        return Task.FromResult<IBackupSnapshot?>(new CheckpointFileSource(directory, files));
+    }
+
+    private sealed class CheckpointFileSource(string directory, TableFiles files) : IBackupSnapshot
+    {
+        public TableFiles Files => files;
+
+        public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken)
+        {
+            await using FileStream file = File.OpenRead(Path.Combine(directory, files.Files[(int)part.File].Name));
+            file.Position = (long)part.Offset;
+            byte[] bytes = new byte[part.Count];
+            await file.ReadExactlyAsync(bytes, cancellationToken);
+            return bytes;
+        }
+
+        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+    }
+}

@@ -1,0 +1,17 @@
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>
+/// A client for one node of a leader site that runs Go Regatta. A failed call throws a <see cref="LeaderSiteException"/>. Thread-safe.
+/// </summary>
+internal interface IGoRegattaClient
+{
+    Task<long> GetShardIdAsync(string table, CancellationToken cancellationToken);
+
+    /// <summary>Streams a table's changes, from the given position up to the node's revision at the time of the call.</summary>
+    IAsyncEnumerable<PulledItem> StreamChangesAsync(string table, FeedPosition position, CancellationToken cancellationToken);
+
+    IAsyncEnumerable<ReadOnlyMemory<byte>> StreamSnapshotAsync(string table, CancellationToken cancellationToken);
+}

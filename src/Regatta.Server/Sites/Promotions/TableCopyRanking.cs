@@ -1,0 +1,100 @@
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Security;
+using SiteEpoch = Regatta.Core.SiteEpoch;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>Describes one node's copy of a table or of the catalogue.</summary>
+/// <param name="Node">The node that holds the copy, or null for this node.</param>
+internal sealed record TableCopyInfo(InventoryResult? Node, InventoryTable State)
+{
+    /// <summary>
+    /// The sort key for finding the newest copy. The epoch comes first, because higher revisions from an earlier leader site might have
+    /// been discarded.
+    /// </summary>
+    public (SiteEpoch Epoch, long Revision) Position { get; } = (CommandMessages.FromProto(State.Epoch), (long)State.Revision);
+}
+
+/// <summary>Compares the copies of each table at this node and at other sites, for a forced promotion. Immutable.</summary>
+internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<InventoryResult> others)
+{
+    private readonly ILookup<ulong, TableCopyInfo> _byIncarnation = others
+        .Where(static node => node.Response is not null)
+        .Select(static node => (Node: (InventoryResult?)node, Response: node.Response!))
+        .Prepend((Node: null, Response: local))
+        .SelectMany(static source =>
+            source.Response.Tables.Prepend(source.Response.Catalogue).Select(state => new TableCopyInfo(source.Node, state)))
+        .ToLookup(static copy => copy.State.Incarnation);
+
+    /// <summary>Returns the newest copy of a table. In a tie, this node's copy wins.</summary>
+    public TableCopyInfo Newest(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
+
+    public TableCopyInfo? NewestRemote(long incarnation) => _byIncarnation[(ulong)incarnation]
+        .Where(static copy => copy is { Node: not null, State.HasArrived: true }).MaxBy(static copy => copy.Position);
+
+    public long? MinCompleteRevision(InventoryTable table) =>
+        _byIncarnation[table.Incarnation].Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
+
+    /// <param name="faults">The tables that are damaged on this node, or that it cannot open.</param>
+    public PromotionPlan CreatePlan(IReadOnlyDictionary<string, ServerError> faults)
+    {
+        InventoryResponse newest = Newest(local.Catalogue).Node?.Response ?? local;
+        PromotionPlan plan = new() { Tables = { newest.Tables.Prepend(local.Catalogue).Select(table => CreateRow(table, faults)) } };
+        plan.Sites.AddRange(others.GroupBy(static node => node.Site).OrderBy(static site => site.Key, StringComparer.Ordinal).Select(
+            site => new AskedSite
+            {
+                Name = site.Key,
+                Problem = site.Select(GetTrustWarning).FirstOrDefault(static problem => problem is not null)
+                    ?? (site.Any(static node => (node.Response ?? node.UntrustedResponse) is not null) ? "" : site.First().Error),
+                Leads = site.Any(static node => node.Response is { Leads: true }),
+            }));
+        return plan;
+    }
+
+    /// <summary>
+    /// Returns a warning for the operator if the node claims to have the newest data, but the promotion will not use that data because the
+    /// node's site lacks the <c>promote</c> right. Otherwise returns null.
+    /// </summary>
+    private string? GetTrustWarning(InventoryResult node)
+    {
+        if (node.UntrustedResponse is not { } claim)
+            return null;
+        TableCopyInfo[] ahead = [.. claim.Tables.Prepend(claim.Catalogue).Where(table => _byIncarnation.Contains(table.Incarnation))
+            .Select(table => new TableCopyInfo(node, table)).Where(IsAhead)];
+        if (ahead.Length == 0)
+            return null;
+        string tables = $"'{Newest(ahead[0].State).State.Name}'{(ahead.Length > 1 ? $" and {ahead.Length - 1} more" : "")}";
+        return $"it is ahead in {tables}, but is not trusted, because it lacks the right 'promote'" + (
+            ahead.Any(copy => copy.Position.Epoch > Newest(local.Catalogue).Position.Epoch)
+                ? "; it claims a promotion that no trusted site knows, so its data may be forged"
+                : $" (if you are sure that nobody has tampered with it, add --trust-sites {UntrustedText.ShellArgument(node.Site)})");
+
+        bool IsAhead(TableCopyInfo copy) =>
+            copy.Position.CompareTo(Newest(copy.State).Position) > 0 || (copy.State.HasArrived && MinCompleteRevision(copy.State) is null);
+    }
+
+    private PlannedTable CreateRow(InventoryTable table, IReadOnlyDictionary<string, ServerError> faults)
+    {
+        TableCopyInfo best = Newest(table);
+        TableCopyInfo? localCopy = _byIncarnation[table.Incarnation].FirstOrDefault(static copy => copy.Node is null);
+        InventoryTable[] sameEpoch = [.. _byIncarnation[table.Incarnation]
+            .Where(copy => copy.Position.Epoch == best.Position.Epoch).Select(static copy => copy.State)];
+        PlannedTable row = new()
+        {
+            Name = table.Name,
+            Revision = localCopy?.State.Revision ?? 0,
+            BestRevision = best.State.Revision,
+            BestSite = best.Node?.Site ?? "",
+            GivesUpOwn = localCopy is { State.Revision: > 0 } && localCopy.Position.Epoch < best.Position.Epoch,
+            FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
+            Missing = localCopy is not null && faults.TryGetValue(table.Name, out ServerError? fault)
+                ? $"{fault.Message}; another node of this site may have it"
+                : MinCompleteRevision(table) is null ? "neither this site nor any reachable trusted site has a complete copy" : "",
+        };
+        if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
+            row.StalenessMs = staleness;
+        return row;
+    }
+}

@@ -1,0 +1,193 @@
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Staleness;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>The result of asking a node of another site which revisions it has.</summary>
+/// <param name="Site">The name of its site, for the operator.</param>
+/// <param name="Response">The node's answer. Null if it did not answer, or if its site is skipped or not trusted.</param>
+/// <param name="Error">Why there is no answer.</param>
+internal sealed record InventoryResult(Uri Address, string Site, InventoryResponse? Response, string Error = "")
+{
+    /// <summary>
+    /// The node's answer, if <c>PromotionSourceTrust</c> does not allow the promotion to take data from its site. It is used only to inform
+    /// the operator.
+    /// </summary>
+    public InventoryResponse? UntrustedResponse { get; init; }
+}
+
+/// <summary>
+/// Reports the revision that each table has reached on this node, and collects the same information from the nodes of other sites for a
+/// promotion. Thread-safe.
+/// </summary>
+internal sealed class TableRevisionInventory(
+    TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
+    PromotionRights rights, ReadFreshnessGate freshness, ReplicationAdmin replication, IRemoteSiteClient sites, ServerOptions options,
+    RoundTripTracker trips, SharedAddressForwarder forwarder, TimeProvider time)
+{
+    // How long a promotion waits for another site to answer. Kept short, because no writes are possible until the promotion ends.
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(3);
+
+    /// <summary>Answers another site with the tables of the node that its request is for.</summary>
+    /// <param name="isAllowed">Returns whether the asking site may know about the named table. Other tables are left out.</param>
+    public async Task<InventoryResponse> HandleAsync(InventoryRequest request, Func<string, bool> isAllowed, CancellationToken token)
+    {
+        InventoryResponse reply = forwarder.IsForPeer(request.NodeId)
+            ? (await forwarder.ForwardAsync(request.NodeId, new() { Inventory = request }, token)).Inventory
+            : GetLocal();
+        InventoryTable[] allowed = [.. reply.Tables.Where(table => isAllowed(table.Name))];
+        reply.Tables.Clear();
+        reply.Tables.AddRange(allowed);
+        return reply;
+    }
+
+    public InventoryResponse GetLocal()
+    {
+        CatalogueState state = catalogue.Read();
+        InventoryResponse reply = new()
+        {
+            Node = gossip.Self,
+            Leads = leadership.IsLeaderSite,
+            Catalogue =
+                CreateRow(LeaderSiteTables.CatalogueTableName, CatalogueKeys.CatalogueIncarnation, catalogue.Group, served.HasCatalogue),
+        };
+        reply.Tables.AddRange(state.Tables.Select(CreateRow));
+        return reply;
+    }
+
+    /// <summary>
+    /// Lists this node's tables and their revisions. Each entry also says how far the table had advanced at the leader site, using the
+    /// highest revision that any node of this site has heard of.
+    /// </summary>
+    public async Task<InventoryResponse> GetWithLeaderRevisionsAsync(CancellationToken cancellationToken)
+    {
+        Dictionary<string, ulong> leaderRevisions = (await replication.GetSiteStatusAsync(cancellationToken)).Tables
+            .ToDictionary(static table => table.Name, static table => table.Following.LeaderRevision);
+        InventoryResponse local = GetLocal();
+        foreach (InventoryTable table in local.Tables.Prepend(local.Catalogue))
+            table.LeaderRevision = Math.Max(table.LeaderRevision, leaderRevisions.GetValueOrDefault(table.Name));
+        return local;
+    }
+
+    /// <summary>Asks all known nodes of other sites which revision of each table they have.</summary>
+    /// <param name="alreadyQueried">The nodes that have already been asked. They are not asked again.</param>
+    /// <param name="skipped">The names of the sites to ignore.</param>
+    /// <exception cref="ServerException">
+    /// A trusted site (see <c>PromotionSourceTrust</c>) refused the request, which means that it would not follow this site after a
+    /// promotion.
+    /// </exception>
+    public async Task<InventoryResult[]> QuerySitesAsync(
+        IEnumerable<InventoryResult> alreadyQueried, IList<string> skipped, CancellationToken cancellationToken)
+    {
+        PromotionSourceTrust trust = ReadTrust();
+        // Do not ask this site's own addresses, but count an address as ours only if a trusted node registered it. Otherwise an attacker
+        // could hide another site by registering that site's address under our site id.
+        ILookup<bool, SiteNodeRecord> byIsLocal = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.SiteId);
+        IEnumerable<Uri> localAddresses = byIsLocal[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
+        IEnumerable<(Uri Address, string Site)> nodes = byIsLocal[false].OrderByDescending(rights.MayLead)
+            .Select(static node => (Address: new Uri(node.Address), Site: node.Name))
+            .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
+            .ExceptBy(alreadyQueried.Select(static node => node.Address).Concat(localAddresses), static node => node.Address);
+        ILookup<Uri, SiteNodeRecord> byAddress = byIsLocal[false].ToLookup(static node => new Uri(node.Address));
+        return await Task.WhenAll(
+            from node in nodes
+            let records = byAddress[node.Address]
+            from target in records.Select(record => SharedAddressForwarder.TargetOf(record, records)).Distinct().DefaultIfEmpty()
+            select QueryNodeAsync(node.Address, target, node.Site, trust, skipped, cancellationToken));
+    }
+
+    /// <summary>
+    /// Compares this node's table revisions with those of the other sites that are trusted under the current access rules.
+    /// </summary>
+    /// <param name="trustedSites">The names of additional sites that the operator has chosen to trust.</param>
+    /// <exception cref="ServerException">A name in <c>trustedSites</c> does not belong to any site that was asked.</exception>
+    public TableCopyRanking Compare(InventoryResponse local, IEnumerable<InventoryResult> remotes, IList<string> trustedSites)
+    {
+        PromotionSourceTrust trust = ReadTrust();
+        InventoryResult[] filtered = [.. remotes.Select(node => trust.Filter(node, trustedSites))];
+        return trustedSites.Except(filtered.Select(static node => node.Site)).FirstOrDefault() is { } unknown
+            ? throw ServerError.Invalid($"--trust-sites names '{unknown}', which is not among the sites that this site tried to contact; "
+                + "use a name shown by `regatta site promote --force --dry-run`").ToException()
+            : new TableCopyRanking(local, filtered);
+    }
+
+    private PromotionSourceTrust ReadTrust() =>
+        catalogue.Read(view => new PromotionSourceTrust(view, rights.LocalIdentity is not null, options.ReplicationLeaderAddress));
+
+    private async Task<InventoryResult> QueryNodeAsync(
+        Uri address, ulong target, string site, PromotionSourceTrust trust, IList<string> skipped, CancellationToken cancellationToken)
+    {
+        const string Skipped = "it is skipped";
+        site = trust.GetNameIfUntrusted(address) ?? site;
+        if (skipped.Contains(site))
+            return new InventoryResult(address, site, null, Skipped);
+        TimeSpan timeout = trips.GetTimeout(address, RequestTimeout, trips: 4);
+        using TimeLimit limit = new(timeout, time, cancellationToken);
+        try
+        {
+            InventoryResponse response = await sites.GetInventoryAsync(
+                address, new InventoryRequest { HistoryId = CommandMessages.Id(catalogue.HistoryId), NodeId = target }, limit.Token);
+            if (response.Node is null || response.Catalogue is null)
+                throw new InvalidDataException("the answer is incomplete");
+            // Parse the epochs now, so that a malformed one invalidates only this answer instead of failing the whole promotion.
+            foreach (InventoryTable table in response.Tables.Prepend(response.Catalogue))
+                _ = CommandMessages.FromProto(table.Epoch);
+            site = trust.GetNameIfUntrusted(address)
+                ?? SiteNodeRecord.GetDisplayName(CommandMessages.Id(response.Node.Site), response.Node.SiteName);
+            return skipped.Contains(site)
+                ? new InventoryResult(address, site, null, Skipped)
+                : new InventoryResult(address, site, response);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            // A refusal aborts the promotion only if it comes from a trusted site. An untrusted site must not be able to block a promotion.
+            return trust.GetNameIfUntrusted(address) is not null
+                ? new InventoryResult(address, site, null, $"it refuses this site ({e.Message})")
+                : throw ServerError.Precondition(
+                    $"cannot promote this site: site {site} is running, but refused to list its tables ({e.Message}); "
+                    + $"nothing was changed. Site {site} would not follow the new leader site, so two sites could accept writes. "
+                    + $"Promote another site, or accept that risk with `regatta site promote --force --skip-sites {site}`").ToException();
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            string cause = e is OperationCanceledException ? $"no answer within {timeout.TotalSeconds:0} s" : e.Message;
+            return new InventoryResult(address, site, null, $"it does not answer at {address.Authority} ({cause})");
+        }
+    }
+
+    private InventoryTable CreateRow(CatalogueTable entry)
+    {
+        if (served.Snapshot.Find(entry.Name) is not { Group.UnavailableReason: null } table
+            || table.Incarnation.Number != entry.IncarnationNumber || table.FindDamage() is not null)
+            return new InventoryTable { Name = entry.Name, Incarnation = (ulong)entry.IncarnationNumber };
+        InventoryTable row = CreateRow(table.Name, entry.IncarnationNumber, table.Group, table.IsInitialSyncDone);
+        row.LeaderRevision = Math.Max(row.LeaderRevision, (ulong)(table.Freshness.Latest?.Revision ?? 0));
+        if (freshness.Staleness(table) is { } staleness)
+            row.StalenessMs = (ulong)ReadFreshnessGate.CeilingMs(staleness);
+        return row;
+    }
+
+    private InventoryTable CreateRow(string name, long number, ITableGroup group, bool hasArrived)
+    {
+        // Read the epoch before the revision. In the opposite order, a concurrent change could pair a new epoch with an old revision.
+        Core.SiteEpoch epoch = group.Reader.Epoch;
+        return new InventoryTable
+        {
+            Name = name,
+            Incarnation = (ulong)number,
+            Epoch = CommandMessages.ToProto(epoch),
+            Revision = (ulong)group.Reader.Revision,
+            HasArrived = hasArrived,
+            LeaderRevision = (ulong)(follower.GetStatus(group.GroupId)?.LeaderSiteRevision ?? 0),
+        };
+    }
+}

@@ -1,0 +1,55 @@
+using System.Text;
+using Regatta.Platform;
+using Regatta.Storage.Files;
+
+namespace Regatta.Storage.DataDirectory;
+
+/// <summary>
+/// Detects whether a data directory is a copy, such as a restored backup. A copy might lack writes that the node has acknowledged.
+/// </summary>
+/// <remarks>
+/// A marker file named <c>place</c> stores its own inode number and creation time, which no longer match once it is copied. This works only
+/// on Linux file systems that report creation times, and does not detect block-level clones.
+/// </remarks>
+internal static class DirectoryCopyDetector
+{
+    private const string FileName = "place";
+
+    /// <summary>
+    /// Whether the data directory is a copy of the one on which <c>MarkAsOriginal</c> was called. Returns false if there is no way to tell,
+    /// for example because the file that <c>MarkAsOriginal</c> writes is missing.
+    /// </summary>
+    public static bool IsCopy(string root)
+    {
+        string file = Path.Combine(root, FileName);
+        return File.Exists(file) && FileSystem.GetInodeIdentity(file) is { } fileId && File.ReadAllText(file).Trim() is var storedId
+            && storedId.Length > 0 && storedId != fileId;
+    }
+
+    /// <summary>
+    /// Whether the directory was last opened by 1.0.0-rc.1, which does not update mirrors. That version ends the marker with one line
+    /// break, and later versions with two.
+    /// </summary>
+    public static bool IsMarkedWithoutMirrors(string root) =>
+        ChecksummedFile.TryReadBytes(Path.Combine(root, FileName)) is [.., not (byte)'\n', (byte)'\n'] or [(byte)'\n'];
+
+    /// <summary>Durably writes the marker file, so that this directory counts as the original and later copies can be detected.</summary>
+    public static void MarkAsOriginal(string root)
+    {
+        string file = Path.Combine(root, FileName);
+        string tempPath = file + ".tmp";
+        File.Delete(tempPath);
+        // Create the file first, so that it can store its own inode number and creation time. Neither changes when the file is written or
+        // renamed.
+        File.WriteAllBytes(tempPath, []);
+        using (var stream = new FileStream(tempPath, FileMode.Open, FileAccess.Write))
+        {
+            stream.Write(Encoding.ASCII.GetBytes((FileSystem.GetInodeIdentity(tempPath) ?? "") + "\n\n"));
+            stream.Flush();
+            DurableFile.Sync(stream.SafeFileHandle, tempPath);
+        }
+
+        FileSystem.Replace(tempPath, file);
+        DurableFile.SyncDirectory(root);
+    }
+}

@@ -1,0 +1,118 @@
+using System.Buffers;
+using Regatta.Core;
+using Regatta.Storage.Files;
+using Regatta.Storage.Formats;
+using Regatta.Storage.Rocks;
+
+namespace Regatta.Storage.Stores;
+
+/// <summary>
+/// Builds a table's database from existing records, preserving their revisions, versions and leases. The new table has an empty changelog,
+/// as if it had been fully compacted. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// While the keys ascend, they go straight into SST files. From the first key that does not, records take the slower way through memtables.
+/// </remarks>
+public sealed class TableBulkLoader : IDisposable
+{
+    /// <summary>
+    /// Each lease stores the Raft index at which it was granted. Loaded leases have no such index, so they get this placeholder. Real
+    /// grants always have a higher index, because they follow the entry that installs this table.
+    /// </summary>
+    private const long PlaceholderGrantIndex = 1;
+
+    private readonly TableDatabase _database;
+    private readonly Incarnation _incarnation;
+    private readonly SstWriter _sstWriter;
+    private readonly ArrayBufferWriter<byte> _lastKey = new();
+    private readonly ArrayBufferWriter<byte> _recordBuffer = new();
+    private bool _isSorted = true;
+
+    /// <param name="directory">A temporary working directory. It must not exist yet, and the caller deletes it afterwards.</param>
+    /// <exception cref="StorageException">The disk cannot be written. The other methods can throw this too.</exception>
+    public TableBulkLoader(string directory, Incarnation incarnation, StorageEnvironment environment)
+    {
+        ArgumentNullException.ThrowIfNull(environment);
+        Directory.CreateDirectory(directory);
+        _database = TableDatabase.Open(Path.GetFullPath(directory), environment, create: true);
+        _incarnation = incarnation;
+        _sstWriter = new SstWriter(_database, environment);
+    }
+
+    /// <param name="records">
+    /// The records to add. A key without a lease can appear more than once, in which case its last record wins.
+    /// </param>
+    public void Add(IEnumerable<ImportedRecord> records) => Write(batch =>
+    {
+        foreach (((ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value), long ttl) in records)
+        {
+            if (!TryAppendToSst(key.Span, header, value.Span)) batch.Put(key.Span, header, value.Span);
+            if (header.Lease == 0) continue;
+            batch.SetLease(header.Lease, ttl, PlaceholderGrantIndex);
+            batch.SetLeaseKey(header.Lease, key.Span, hasLease: true);
+        }
+    });
+
+    /// <summary>
+    /// Finishes loading, and writes the table to a new directory in the same format as <see cref="TableStore.Checkpoint"/>.
+    /// </summary>
+    /// <param name="revision">The table's revision. Must be at least the mod revision of every record.</param>
+    public void Complete(long revision, SiteEpoch epoch, string directory)
+    {
+        // The chain hash normally covers all earlier changes. They are unknown for a loaded table, so use a random hash that no other table
+        // shares.
+        ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, Guid.NewGuid().ToByteArray());
+        AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch };
+        Write(batch => AppliedStateStorage.Put(batch, state, hasHistory: false));
+        using DatabasePin pin = _database.Pin();
+        _sstWriter.Flush();
+        _database.Flush();
+        string fullPath = Path.GetFullPath(directory);
+        string tempPath = TableDirectory.PrepareTempPath(fullPath);
+        _database.Checkpoint(tempPath);
+        FlushedStateFile.Write(tempPath, state);
+        DurableFile.MoveDirectory(tempPath, fullPath);
+    }
+
+    public void Dispose()
+    {
+        if (_database.IsDisposed) return;
+        _sstWriter.Dispose();
+        _database.Dispose();
+    }
+
+    private bool TryAppendToSst(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
+    {
+        _isSorted = _isSorted && key.SequenceCompareTo(_lastKey.WrittenSpan) > 0;
+        if (!_isSorted)
+        {
+            // Ingest the earlier records first, so that a later record of the same key wins.
+            _sstWriter.Flush();
+            return false;
+        }
+
+        int bytes = ValueRecord.HeaderBytes(header) + value.Length;
+        Span<byte> record = _recordBuffer.GetSpan(bytes)[..bytes];
+        ValueRecord.Encode(record, key, header, value);
+        _sstWriter.Put(key, record);
+        _lastKey.ResetWrittenCount();
+        _lastKey.Write(key);
+        return true;
+    }
+
+    private void Write(Action<TableBatch> fill)
+    {
+        using DatabasePin pin = _database.Pin();
+        var batch = new TableBatch(_database, static _ => { });
+        try
+        {
+            batch.Begin();
+            fill(batch);
+            _database.Write(batch.Handle);
+        }
+        finally
+        {
+            batch.Destroy();
+        }
+    }
+}

@@ -1,0 +1,99 @@
+using System.Runtime.CompilerServices;
+using Regatta.Core;
+using Regatta.Storage;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
+
+namespace Regatta.Tables.Hosting;
+
+/// <summary>
+/// Makes snapshots without history and deleted keys, for nodes that are short of disk space. A table's own files stay large for days after
+/// its keys are deleted, because the changelog has their values. Thread-safe.
+/// </summary>
+internal sealed class CompactedSnapshotFactory(GroupContext context, StorageEnvironment environment, CancellationToken stopping)
+{
+    // An upper bound for the files of an empty table.
+    private const long MaxEmptyTableBytes = 256 << 10;
+
+    // A measurement counts for so many times as long as it took. That bounds the cost, however many nodes keep asking.
+    private const int TtlPerMeasurementDuration = 5;
+
+    private readonly ConditionalWeakTable<RocksGroupStorage, LiveSizeMeasurement> _measurements = [];
+
+    public SnapshotCallbacks CreateOrigin(RocksGroupStorage state, SnapshotCallbacks fullOrigin) => fullOrigin with
+    {
+        Checkpoint = target => WriteCompactedCopy(fullOrigin, target),
+        FitsAsync = (maxBytes, token) => FitsAsync(state, maxBytes, token),
+    };
+
+    private void WriteCompactedCopy(SnapshotCallbacks fullOrigin, string target)
+    {
+        string source = target + ".whole";
+        try
+        {
+            fullOrigin.Checkpoint(source);
+            TableStore.CopyCompacted(source, target, environment, stopping);
+        }
+        catch (StorageException e)
+        {
+            throw new IOException(e.Message, e);
+        }
+        finally
+        {
+            TableStore.Drop(source);
+        }
+    }
+
+    private async Task<bool> FitsAsync(RocksGroupStorage state, long maxBytes, CancellationToken cancellationToken)
+    {
+        // The rewrite goes level by level, so this node holds up to two more copies of the keys.
+        long limit = Math.Min(maxBytes, (context.Disk.ReadFreeBytes() - context.Disk.MinFreeBytes) / 2) - MaxEmptyTableBytes;
+        if (state.Bytes <= limit)
+            return true;
+        // Leave a tenth for indexes and filters.
+        limit -= limit / 10;
+        LiveSizeMeasurement measurement = _measurements.GetValue(state, static _ => new LiveSizeMeasurement());
+        await measurement.Lock.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            long startedAt = context.Time.GetTimestamp();
+            if (startedAt >= measurement.ExpiresAt)
+            {
+                measurement.Bytes = await Task.Run(() => CountLiveBytes(state.Store, limit), cancellationToken).ConfigureAwait(false);
+                measurement.ExpiresAt = startedAt + (TtlPerMeasurementDuration * (context.Time.GetTimestamp() - startedAt));
+            }
+
+            return measurement.Bytes <= limit;
+        }
+        finally
+        {
+            measurement.Lock.Release();
+        }
+    }
+
+    /// <returns>The size of the table's keys and values, or null if it exceeds the limit.</returns>
+    private long? CountLiveBytes(ITableReader table, long limit)
+    {
+        using ITableView view = table.OpenView();
+        using ITableCursor cursor = view.Scan(KeyRange.From(default));
+        long bytes = 0;
+        while (bytes <= limit && cursor.MoveNext())
+        {
+            stopping.ThrowIfCancellationRequested();
+            bytes += TableSizeCounter.SizeOfRecord(cursor.Key, cursor.Value);
+        }
+
+        return bytes <= limit ? bytes : null;
+    }
+
+    private sealed class LiveSizeMeasurement
+    {
+        public SemaphoreSlim Lock { get; } = new(1);
+
+        public long? Bytes { get; set; }
+
+        public long ExpiresAt { get; set; }
+    }
+}

@@ -1,0 +1,21 @@
+using System.IO.Hashing;
+
+namespace Regatta.Tables.Snapshots;
+
+/// <summary>
+/// Computes the content hash that identifies a staged snapshot. A snapshot from the leader site is called staged when this node has
+/// downloaded it completely but not installed it yet.
+/// </summary>
+internal static class StagedSnapshotHash
+{
+    /// <summary>Hash of the snapshot's content; the same on all nodes that have it.</summary>
+    public static UInt128 ComputeHash(SnapshotManifest manifest)
+    {
+        using MemoryStream bytes = new();
+        using BinaryWriter writer = new(bytes);
+        // Leave the fields that differ between nodes out of the hash: the snapshot's id and the serving node's term.
+        (manifest with { Id = Guid.Empty, LeaderTerm = 0 }).WriteTo(writer);
+        writer.Flush();
+        return XxHash128.HashToUInt128(bytes.GetBuffer().AsSpan(0, (int)bytes.Length));
+    }
+}
