@@ -1,6 +1,5 @@
 namespace Regatta.Backups;
 
-/// <summary>A base class for read-only or write-only streams that support only asynchronous I/O.</summary>
 public abstract class AsyncOnlyStream : Stream
 {
     public override bool CanRead => false;

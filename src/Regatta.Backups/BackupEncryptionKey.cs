@@ -43,9 +43,7 @@ internal sealed class BackupEncryptionKey
                 $"{path} is not a backup key: it must contain {KeyBytes} random bytes in base64. If you have no key yet, {CreateKeyHint}");
     }
 
-    /// <summary>
-    /// Creates the cipher for one file. The file name is part of the key derivation, so a renamed file cannot be decrypted.
-    /// </summary>
+    /// <summary>The file name is part of the key derivation, so a renamed file cannot be decrypted.</summary>
     /// <param name="salt">Must be newly generated each time a file is written, so that no pair of key and nonce is ever reused.</param>
     public AesGcm CreateCipher(string name, byte[] salt) =>
         new(HKDF.DeriveKey(HashAlgorithmName.SHA256, _secret, KeyBytes, salt, Encoding.UTF8.GetBytes(name)), EncryptedFile.AuthTagBytes);

@@ -3,7 +3,6 @@ namespace Regatta.Backups;
 /// <summary>A backup whose manifest cannot be read, because it is damaged or uses a different encryption key or format version.</summary>
 public sealed record UnreadableBackup(string Id, string Problem);
 
-/// <summary>An immutable list of the backups in one directory or bucket. It also ranks them from newest to oldest.</summary>
 /// <remarks>
 /// A backup from a later epoch always counts as newer, regardless of its time. The reason is that a replaced leader site can keep making
 /// backups of writes that will be discarded. The ranking does not depend on the reader's clock.
@@ -48,7 +47,6 @@ public sealed class BackupList
     public IEnumerable<UnreadableBackup> GetUnreadableAfter(StoredBackup? backup) =>
         Unreadable.Where(other => backup is null || string.CompareOrdinal(other.Id, BackupRepository.FormatId(backup.Manifest.AsOf)) >= 0);
 
-    /// <summary>Returns the given backup after checking that no unreadable backup could be newer.</summary>
     /// <exception cref="BackupException">An unreadable backup could be newer.</exception>
     public StoredBackup? EnsureNoNewerUnreadable(StoredBackup? newest) =>
         GetUnreadableAfter(newest).LastOrDefault() is { } unreadable ? throw new BackupException(unreadable.Problem) : newest;

@@ -60,7 +60,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     [JsonIgnore]
     public long Bytes => Tables.Sum(static table => table.Bytes);
 
-    /// <summary>Creates a manifest. Its <c>AsOf</c> time is the creation time minus the staleness of the stalest table.</summary>
+    /// <summary>Sets <c>AsOf</c> to the creation time minus the staleness of the stalest table.</summary>
     /// <param name="catalogue">The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</param>
     internal static BackupManifest Create(
         DateTimeOffset createdAt, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
@@ -75,10 +75,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         };
     }
 
-    /// <summary>
-    /// Returns this manifest with its <c>AsOf</c> time raised to that of an earlier backup, provided that this backup contains every write
-    /// of that one. <c>AsOf</c> is the time up to which a backup is known to contain all writes.
-    /// </summary>
+    /// <summary>Raises <c>AsOf</c> to that of an earlier backup, provided that this backup contains every write of that one.</summary>
     /// <remarks>
     /// A newer backup can have an older <c>AsOf</c>, because that time is computed from an upper bound on the node's staleness. In the
     /// worst case, the node restarted while its site was cut off, and does not know its staleness at all.
@@ -106,7 +103,6 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
 
-    /// <summary>Parses a manifest from JSON.</summary>
     /// <exception cref="BackupException">The manifest is damaged, or uses a different format version.</exception>
     internal static BackupManifest Decode(string name, ReadOnlySpan<byte> json)
     {
@@ -161,12 +157,10 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
     };
 }
 
-/// <summary>A table's entry in a backup manifest: its identity, its revision and its files.</summary>
 /// <param name="HistoryId">
 /// The random id of the deployment, chosen when its leader site was first created. Like the hashes, it is in hexadecimal.
 /// </param>
 /// <param name="Incarnation">Distinguishes tables with the same name. It changes when a table is deleted and recreated.</param>
-/// <param name="ChainHash">The hash of all of the table's changes up to <c>Revision</c>.</param>
 /// <param name="LogIndex">The Raft log index at which the source site took the table's snapshot.</param>
 public sealed record BackedUpTable(
     string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
@@ -200,7 +194,6 @@ public sealed record BackedUpTable(
 
     public bool IsNewerThan(BackedUpTable other) => Position.CompareTo(other.Position) > 0;
 
-    /// <summary>Creates the manifest entry for a snapshot of a table.</summary>
     /// <param name="getStoredName">Maps a file's content hash to its name in the backup storage.</param>
     internal static BackedUpTable Create(string name, TableFiles files, Func<string, string> getStoredName) => new(
         name, ToHex(files.HistoryId), files.Incarnation, files.Revision, ToHex(files.ChainHash), files.LogIndex, files.LogTerm,
@@ -234,7 +227,6 @@ public sealed record BackedUpTable(
     private static ByteString FromHex(string hex) => UnsafeByteOperations.UnsafeWrap(Convert.FromHexString(hex));
 }
 
-/// <summary>A file's entry in a backup manifest: its size, its hash and where it is stored.</summary>
 /// <param name="Name">The file's name in the table's directory on a node.</param>
 /// <param name="Hash">The 128-bit XXH3 hash of the file's content, in hexadecimal.</param>
 /// <param name="Stored">The file's name in the backup storage.</param>

@@ -123,7 +123,7 @@ public sealed partial class BackupRepository
         return table;
     }
 
-    /// <summary>Whether the storage has an intact copy of a file. Reads it back to compare its hash with that of the node's file.</summary>
+    /// <summary>Reads the stored file back to compare its hash with that of the node's file.</summary>
     private async Task<bool> HasIntactCopyAsync(BackedUpTable table, BackedUpFile file, UploadState upload, CancellationToken token)
     {
         if (!upload.ExistingFiles.TryGetValue(file.Stored, out StoredFile stored) || stored.Bytes != file.Bytes)
@@ -140,10 +140,7 @@ public sealed partial class BackupRepository
     private async Task<bool> HasAllFilesAsync(StoredBackup backup, CancellationToken token) =>
         !GetStoredNames([backup]).Except((await storage.ListAsync(FilesFolder, token)).Select(static file => file.Name)).Any();
 
-    /// <summary>
-    /// Throws if this location holds another site's backups. If two sites shared it, one site's backups would count as newer and displace
-    /// the other's.
-    /// </summary>
+    /// <summary>If two deployments shared a location, the backups of one would count as newer and displace the other's.</summary>
     private static void ThrowIfOtherDeployment(string storedHistoryId, string historyId)
     {
         if (storedHistoryId != historyId)
@@ -171,7 +168,6 @@ public sealed partial class BackupRepository
                 $"the backup failed: file {file.Name} arrived with a wrong checksum; try again, and use another node if this persists");
     }
 
-    /// <summary>The state of a backup in progress: which files the storage already has, and how many bytes were uploaded.</summary>
     private sealed class UploadState(string id, IProgress<BackupProgress> progress)
     {
         public string BackupId => id;

@@ -5,18 +5,13 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>A completed backup in the storage: its id and its manifest.</summary>
 /// <param name="Id">The backup's start time in UTC, as text; it identifies the backup.</param>
 public sealed record StoredBackup(string Id, BackupManifest Manifest);
 
-/// <summary>The result of creating a backup: the backup, and how many bytes were uploaded.</summary>
 /// <param name="UploadedBytes">Bytes uploaded; files that the storage already had do not count.</param>
 /// <param name="RepairedFiles">The paths of stored files that were damaged, and were uploaded again.</param>
 public sealed record CreatedBackup(StoredBackup Backup, long UploadedBytes, IReadOnlyList<string> RepairedFiles);
 
-/// <summary>The result of pruning: how many backups were deleted, and how many bytes that freed.</summary>
-/// <param name="DeletedCount">Number of backups.</param>
-/// <param name="FreedBytes">Size of the deleted files.</param>
 /// <param name="Problems">One message for each old backup that was kept because newer ones are damaged.</param>
 public sealed record BackupPruneResult(int DeletedCount, long FreedBytes, IReadOnlyList<string> Problems);
 
@@ -140,7 +135,6 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
         return (last, newest);
     }
 
-    /// <summary>Returns the backup with the given id.</summary>
     /// <exception cref="BackupException">There is no such backup, or it is damaged.</exception>
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
     {
@@ -164,9 +158,6 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
         return problems;
     }
 
-    /// <summary>Creates a table from a backup.</summary>
-    /// <param name="name">The name of the table to create.</param>
-    /// <param name="replace">Whether an existing table of that name may be replaced.</param>
     /// <exception cref="BackupException">A file is missing or damaged; nothing was changed.</exception>
     public async Task<RestoredTable> RestoreAsync(
         RestoreCall restore, BackedUpTable table, string name, bool replace, IProgress<BackupProgress> progress, CancellationToken token)
@@ -225,8 +216,8 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
     }
 
     /// <summary>
-    /// Finds the stored files that a new backup can reuse, and records them in <c>upload</c>. A file is reusable if one of the given
-    /// manifests references it, or if it was uploaded recently, for example by an interrupted backup.
+    /// A file is reusable if one of the given manifests references it, or if it was uploaded recently, for example by an interrupted
+    /// backup.
     /// </summary>
     private async Task FindReusableFilesAsync(
         UploadState upload, IReadOnlyList<string> manifests, DateTimeOffset now, CancellationToken token)
@@ -277,7 +268,6 @@ public sealed partial class BackupRepository(IBackupStorage storage, TimeProvide
                 + "encryption key, or all be unencrypted. Correct the encryption key setting, or use another location", keyMismatch);
     }
 
-    /// <summary>Reads a backup's manifest from the given folder and verifies its hash.</summary>
     /// <returns>The backup, or null if the manifest no longer exists in that folder.</returns>
     /// <exception cref="BackupException">The manifest is damaged, or uses a different encryption key or format version.</exception>
     private async Task<StoredBackup?> LoadAsync(string folder, string name, CancellationToken token)

@@ -1,11 +1,9 @@
 namespace Regatta.Backups;
 
-/// <summary>Opens the backup storage at a location: a directory or <c>s3://BUCKET/PREFIX</c>.</summary>
 public static class BackupStorageFactory
 {
     private const string S3Scheme = "s3://";
 
-    /// <summary>Opens the directory or S3 location in which backups are stored.</summary>
     /// <param name="location">A directory, or <c>s3://BUCKET/PREFIX</c>.</param>
     /// <param name="keyFile">
     /// The file with the key that encrypts and authenticates the backups. If the path is empty, backups are not encrypted.

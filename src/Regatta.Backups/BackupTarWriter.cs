@@ -10,7 +10,6 @@ namespace Regatta.Backups;
 /// </summary>
 public sealed class BackupTarWriter : IAsyncDisposable
 {
-    /// <summary>The tar block size in bytes. Headers and file contents are padded to a multiple of it.</summary>
     private const int TarBlockBytes = 512;
 
     private readonly IBackupSnapshot _snapshot;
@@ -27,12 +26,10 @@ public sealed class BackupTarWriter : IAsyncDisposable
             + RoundUpToBlock(_manifest.Length) + (2 * TarBlockBytes);
     }
 
-    /// <summary>The size of the archive in bytes.</summary>
     public long ArchiveBytes { get; }
 
     public ulong Revision => _table.Revision;
 
-    /// <summary>Takes a snapshot of a table and prepares to stream it as an archive.</summary>
     /// <returns>The archive, or null if the table does not exist.</returns>
     /// <exception cref="SourceUnavailableException">The table is temporarily unavailable.</exception>
     public static async Task<BackupTarWriter?> OpenAsync(

@@ -4,7 +4,7 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Backups;
 
-/// <summary>Finds damage in backed-up tables. It remembers its results, so use it for one operation only. Not thread-safe.</summary>
+/// <summary>Remembers its results, so use it for one operation only. Not thread-safe.</summary>
 internal sealed class BackupVerifier(IBackupStorage storage)
 {
     private readonly Dictionary<string, string?> _damageByFile = [];

@@ -3,7 +3,6 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Backups;
 
-/// <summary>Stores backups in a directory of the file system.</summary>
 /// <param name="root">The path of the directory, which is created when the first file is written.</param>
 internal sealed class DirectoryBackupStorage(string root, TimeProvider time) : IBackupStorage
 {

@@ -4,8 +4,8 @@ namespace Regatta.Backups;
 /// Wraps a backup storage to encrypt and authenticate every file. Rejects files that were not written with the given key.
 /// </summary>
 /// <remarks>
-/// The key's id is appended to the name of each table file. This stops a new backup from reusing an interrupted backup's files if they are
-/// unencrypted or use a different key.
+/// The key's fingerprint is appended to the name of each table file. This stops a new backup from reusing an interrupted backup's files if
+/// they are unencrypted or use a different key.
 /// </remarks>
 internal sealed class EncryptedBackupStorage(IBackupStorage storage, BackupEncryptionKey key) : IBackupStorage
 {

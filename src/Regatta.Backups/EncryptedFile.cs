@@ -5,9 +5,9 @@ namespace Regatta.Backups;
 
 /// <summary>Writes and reads one encrypted and authenticated file of a backup.</summary>
 /// <remarks>
-/// The file starts with an 8-byte magic number, an 8-byte key id and a 32-byte salt. Chunks follow, each with 64 KiB of AES-256-GCM
-/// ciphertext and a 16-byte tag. The last chunk is shorter, and can be empty. Each nonce encodes the chunk's number and a last-chunk flag,
-/// so reordered, dropped or appended chunks are detected.
+/// The file starts with an 8-byte magic number, an 8-byte key fingerprint and a 32-byte salt. Chunks follow, each with 64 KiB of
+/// AES-256-GCM ciphertext and a 16-byte tag. The last chunk is shorter, and can be empty. Each nonce encodes the chunk's number and a
+/// last-chunk flag, so reordered, dropped or appended chunks are detected.
 /// </remarks>
 internal static class EncryptedFile
 {
@@ -29,7 +29,6 @@ internal static class EncryptedFile
         return lastChunkBytes < AuthTagBytes ? -1 : (fullChunks * ChunkBytes) + lastChunkBytes - AuthTagBytes;
     }
 
-    /// <summary>Writes an encrypted file, including its header, to the target stream.</summary>
     /// <param name="write">A callback that writes the plaintext to the stream that it receives.</param>
     public static async Task WriteAsync(
         Stream target, BackupEncryptionKey key, string name, Func<Stream, Task> write, CancellationToken token)

@@ -2,7 +2,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
 
-/// <summary>The source of a backup: lists the tables of a running site and takes snapshots of them.</summary>
 public interface IBackupSource
 {
     /// <summary>The name of the node that the files come from, or null if they can come from any node of the site.</summary>

@@ -27,7 +27,6 @@ public interface IBackupStorage : IDisposable
     Task DeleteAsync(string name, CancellationToken cancellationToken);
 }
 
-/// <summary>An entry in a listing of the backup storage: a file's name, size and time of writing.</summary>
 /// <param name="Name">The file's name without its folder.</param>
 /// <param name="WrittenAt">When the file was written, according to the storage's clock.</param>
 public readonly record struct StoredFile(string Name, long Bytes, DateTimeOffset WrittenAt);

@@ -15,9 +15,6 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli;
 
-/// <summary>
-/// The entry point of the <c>regatta</c> program: defines all commands, parses the arguments and runs the chosen command.
-/// </summary>
 internal static class CommandLine
 {
     public static async Task<int> RunAsync(string[] arguments, CommandContext context, CancellationToken interrupted)
@@ -54,8 +51,6 @@ internal static class CommandLine
         }
     }
 
-    /// <summary>Builds the root command with all of its subcommands.</summary>
-    /// <param name="context">The environment in which the commands run.</param>
     /// <param name="withNodeOptions">
     /// Whether to include the options of the `leader` and `follower` commands, which start a node. Creating these options loads the node's
     /// assembly, which would dominate the run time of any other command.
@@ -102,7 +97,6 @@ internal static class CommandLine
         return root;
     }
 
-    /// <summary>Adds the alias <c>ls</c> to every list command, and <c>rm</c> to every command that removes something.</summary>
     private static void AddAliases(Command parent)
     {
         foreach (Command command in parent.Subcommands)

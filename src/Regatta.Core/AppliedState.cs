@@ -5,7 +5,6 @@ namespace Regatta.Core;
 /// crash loses the latest writes.
 /// </summary>
 /// <param name="Index">Raft index of the last entry applied; 0 before the first.</param>
-/// <param name="Term">Raft term of that entry.</param>
 /// <param name="Revision">Table revision of the last command applied; 0 before the first.</param>
 /// <param name="Incarnation">The table's identity, which changes if the table is deleted and recreated.</param>
 /// <param name="Chain">The running hash of the table's history at <paramref name="Revision"/>.</param>

@@ -5,17 +5,13 @@ namespace Regatta.Core;
 
 /// <summary>
 /// Running hash over all changes of a table up to a revision (128 bit, not cryptographic), used to detect diverged replicas. Equal hashes
-/// at the same revision mean equal histories, on any nodes of any sites. A table that is deleted and created again starts a new chain.
+/// at the same revision mean equal histories, on any nodes of any sites.
 /// </summary>
 public readonly record struct ChainHash(UInt128 Value)
 {
     /// <summary>Length of <see cref="WriteTo"/>'s output.</summary>
     public const int Bytes = 16;
 
-    /// <summary>
-    /// Returns the hash that a table's history starts with. A table that is deleted and recreated has a new incarnation, and therefore
-    /// starts with a different hash.
-    /// </summary>
     public static ChainHash Seed(Incarnation incarnation)
     {
         Span<byte> seed = stackalloc byte[16 + sizeof(long)];
@@ -24,7 +20,6 @@ public readonly record struct ChainHash(UInt128 Value)
         return new ChainHash(XxHash128.HashToUInt128(seed));
     }
 
-    /// <summary>Computes a revision's hash from the previous hash, the revision number and the encoded changes.</summary>
     public static ChainHash Next(ChainHash previous, long revision, ReadOnlySpan<byte> operations)
     {
         Span<byte> header = stackalloc byte[Bytes + sizeof(long)];
@@ -36,7 +31,7 @@ public readonly record struct ChainHash(UInt128 Value)
         return new ChainHash(hash.GetCurrentHashAsUInt128());
     }
 
-    /// <summary>Writes the hash in little-endian order. The destination must have room for <see cref="Bytes"/> bytes.</summary>
+    /// <summary>Writes the hash in little-endian order.</summary>
     public void WriteTo(Span<byte> destination) => BinaryPrimitives.WriteUInt128LittleEndian(destination, Value);
 
     public static ChainHash ReadFrom(ReadOnlySpan<byte> source) => new(BinaryPrimitives.ReadUInt128LittleEndian(source));

@@ -1,8 +1,5 @@
 namespace Regatta.Core;
 
-/// <summary>
-/// Selects how much of each revision a changelog reader returns: only the changes, or also details such as the keys of range deletes.
-/// </summary>
 public enum ChangeParts
 {
     /// <summary>One record per revision, with the changes and their author and time (<see cref="CommandOrigin"/>).</summary>

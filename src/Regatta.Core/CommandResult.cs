@@ -2,15 +2,12 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core;
 
-/// <summary>The result of applying a command to a table.</summary>
 /// <param name="Revision">The revision assigned to the command. For a read-only transaction, the revision that it read.</param>
 public abstract record CommandResult(long Revision);
 
-/// <summary>The result of a put.</summary>
 /// <param name="Previous">The replaced record, if one existed and was requested.</param>
 public sealed record PutResult(long Revision, KeyRecord? Previous) : CommandResult(Revision);
 
-/// <summary>The result of deleting a key or a range.</summary>
 /// <param name="Deleted">Number of deleted keys; 0 unless the count or the previous records were requested.</param>
 public sealed record DeleteRangeResult(long Revision, long Deleted, ImmutableArray<KeyRecord> Previous) : CommandResult(Revision);
 
@@ -52,7 +49,6 @@ public sealed record NotLeaderSiteResult(long Revision) : CommandResult(Revision
 /// </param>
 public sealed record ReplicatedResult(long Revision, bool IsApplied) : CommandResult(Revision);
 
-/// <summary>The result of one operation in a transaction. A <see cref="TxnResult"/> has one for each operation that ran.</summary>
 public abstract record TxnOpResult
 {
     private TxnOpResult() { }
@@ -62,7 +58,6 @@ public abstract record TxnOpResult
 
     public sealed record Put(KeyRecord? Previous) : TxnOpResult;
 
-    /// <summary>The result of a delete: the number of deleted keys and their records, if those were requested.</summary>
     public sealed record DeleteRange(long Deleted, ImmutableArray<KeyRecord> Previous) : TxnOpResult;
 
     public sealed record Txn(bool Succeeded, ImmutableArray<TxnOpResult> Responses) : TxnOpResult;

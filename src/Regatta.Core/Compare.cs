@@ -6,15 +6,12 @@ namespace Regatta.Core;
 /// <see cref="CompareTarget.Count"/>, which applies to the range as a whole. If a single key is missing, its numeric properties count as 0,
 /// and conditions on <see cref="CompareTarget.Value"/> and <see cref="CompareTarget.Exists"/> are always false.
 /// </remarks>
-/// <param name="Keys">The key or range to compare.</param>
-/// <param name="Operator">The relation of the stored value to the operand.</param>
-/// <param name="Target">Which stored property is compared.</param>
 /// <param name="Value">Operand for <see cref="CompareTarget.Value"/>, compared bytewise.</param>
 /// <param name="Number">Operand for the numeric targets.</param>
 public readonly record struct Compare(
     KeyRange Keys, CompareOperator Operator, CompareTarget Target, ReadOnlyMemory<byte> Value, long Number);
 
-/// <summary>The operator of a transaction's condition. The numbers equal those in the protobuf messages.</summary>
+/// <summary>The numbers equal those in the protobuf messages.</summary>
 public enum CompareOperator : byte
 {
     Equal = 0,
@@ -23,7 +20,6 @@ public enum CompareOperator : byte
     NotEqual = 3,
 }
 
-/// <summary>The property of a key that a transaction's condition tests.</summary>
 public enum CompareTarget : byte
 {
     /// <summary>Tests whether the key exists, or whether the range contains any key. It takes no operand.</summary>
@@ -33,7 +29,7 @@ public enum CompareTarget : byte
     CreateRevision = 3,
     ModRevision = 4,
 
-    /// <summary>The key's lease id. Only available through the etcd API.</summary>
+    /// <summary>Only available through the etcd API.</summary>
     Lease = 5,
 
     /// <summary>The number of keys in the range, which may be 0. Not in etcd's API.</summary>

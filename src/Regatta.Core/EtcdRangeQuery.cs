@@ -32,7 +32,7 @@ public readonly record struct EtcdRangeQuery(
         && (MaxCreateRevision == 0 || header.CreateRevision <= MaxCreateRevision);
 }
 
-/// <summary>The sort order of an etcd range request. The numbers are stored on disk, and equal those in the protobuf messages.</summary>
+/// <summary>The numbers are stored on disk, and equal those in the protobuf messages.</summary>
 public enum EtcdSortOrder : byte
 {
     /// <summary>No order was requested. Treated as ascending.</summary>

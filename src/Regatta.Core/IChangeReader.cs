@@ -28,7 +28,6 @@ public interface IChangeReader
 /// </param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 
-/// <summary>The result of one read of the changelog. It either holds records or tells why there are none.</summary>
 public abstract record ChangelogRead
 {
     private ChangelogRead() { }

@@ -24,7 +24,7 @@ public interface ITableStore : ITableReader
     /// </summary>
     bool KeepsHistory => false;
 
-    /// <summary>Creates an empty write batch. The caller must dispose it.</summary>
+    /// <summary>The caller must dispose the batch.</summary>
     ITableBatch NewBatch();
 
     /// <summary>
@@ -33,7 +33,7 @@ public interface ITableStore : ITableReader
     void Write(ITableBatch batch, in AppliedState next);
 }
 
-/// <summary>Read-only access to a table's store: its keys, leases and changelog. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 public interface ITableReader
 {
     /// <summary>
@@ -79,7 +79,6 @@ public interface ITableReader
     /// </summary>
     StagedRevisionScheme Staging => default;
 
-    /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
     bool IsRetiring => false;
 
     /// <summary>
@@ -119,7 +118,6 @@ public interface ITableReader
     /// <exception cref="TableClosedException">The store is closed, and the revision is not its last one.</exception>
     ChainHashLookup ReadChainHash(long revision);
 
-    /// <summary>Opens a changelog reader that starts at the given revision.</summary>
     /// <param name="from">The first revision to read. It must be at least 1, and can be greater than <see cref="Revision"/>.</param>
     IChangeReader OpenChanges(long from, ChangeParts parts);
 
@@ -130,7 +128,6 @@ public interface ITableReader
     IReadOnlyList<RevisionTime> RevisionTimes { get; }
 }
 
-/// <summary>The result of reading a single key without opening a view of the table.</summary>
 /// <param name="Revision">A revision at which the key had this value.</param>
 /// <param name="Found">Whether the key exists. If not, the header and value are unset.</param>
 public readonly record struct PointReadResult(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
@@ -146,11 +143,9 @@ public sealed record TableLease(long Id, long Ttl, long GrantIndex, IReadOnlyLis
     public const long GrantedBeforeBreak = long.MaxValue;
 }
 
-/// <summary>A revision and its wall-clock time, used to map times to revisions.</summary>
 /// <param name="Time">The time according to this node's clock.</param>
 public readonly record struct RevisionTime(long Revision, DateTimeOffset Time);
 
-/// <summary>The result of looking up the running hash of a table's history at a revision.</summary>
 /// <param name="Found">False if the revision was compacted, in which case the hash is unset.</param>
 /// <param name="Chain">The hash. Default at revision 0, because there is no history before the first command.</param>
 /// <param name="OldestRevision">The oldest revision whose hash is still available. It is 0 only if the table is at revision 0.</param>
@@ -180,7 +175,6 @@ public interface ITableBatch : IDisposable
     }
 
     /// <summary>Stores a lease, or removes it if the TTL is 0.</summary>
-    /// <param name="grantIndex">The index of the Raft entry that granted the lease.</param>
     void SetLease(long id, long ttl, long grantIndex)
     {
     }
@@ -192,12 +186,6 @@ public interface ITableBatch : IDisposable
     /// <summary>Stores a <see cref="HiddenRecord"/>; an empty value removes it.</summary>
     void SetHiddenRecord(long id, ReadOnlySpan<byte> value) => throw new NotSupportedException("This store has no hidden records.");
 
-    /// <summary>Appends a record to the changelog.</summary>
-    /// <param name="revision">Revision the record belongs to.</param>
-    /// <param name="part">
-    /// The record's number within its revision. Part 0 holds the changes. Later parts hold the keys that a range delete removed, or the old
-    /// values of overwritten and deleted keys.
-    /// </param>
-    /// <param name="record">Encoded by <c>ChangeCodec</c>.</param>
+    /// <summary>Appends a record that <c>ChangeCodec</c> has encoded to the changelog. <c>StoredChange</c> explains the parts.</summary>
     void AppendChange(long revision, int part, ReadOnlySpan<byte> record);
 }

@@ -14,7 +14,7 @@ public interface ITableView : IDisposable
     /// </summary>
     CancellationToken Closing => CancellationToken.None;
 
-    /// <summary>Looks one key up without copying its value. False if it does not exist.</summary>
+    /// <summary>Looks one key up without copying its value.</summary>
     bool TryGetHeader(ReadOnlySpan<byte> key, out RecordHeader header);
 
     /// <summary>Looks one key up; the value is copied out and stays valid.</summary>
@@ -36,10 +36,7 @@ public interface ITableView : IDisposable
     ReadOnlyMemory<byte> GetHiddenRecord(long id) => throw new NotSupportedException("This view has no hidden records.");
 }
 
-/// <summary>
-/// Iterates over the records of a key range, in key order. The returned spans are valid until <see cref="MoveNext"/> is called again or the
-/// cursor is disposed.
-/// </summary>
+/// <summary>The returned spans are valid until <see cref="MoveNext"/> is called again or the cursor is disposed.</summary>
 public interface ITableCursor : IDisposable
 {
     /// <summary>

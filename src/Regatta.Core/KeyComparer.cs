@@ -2,19 +2,14 @@ using System.IO.Hashing;
 
 namespace Regatta.Core;
 
-/// <summary>
-/// Compares keys bytewise, for dictionaries and sorted sets. It also lets a dictionary look up a key given as a span, without copying it.
-/// </summary>
+/// <summary>Compares keys bytewise. Lets a dictionary look up a key given as a span, without copying it.</summary>
 public sealed class KeyComparer
     : IComparer<ReadOnlyMemory<byte>>, IEqualityComparer<ReadOnlyMemory<byte>>,
         IAlternateEqualityComparer<ReadOnlySpan<byte>, ReadOnlyMemory<byte>>
 {
     public static readonly KeyComparer Instance = new();
 
-    /// <summary>
-    /// The hash seed. It is random for each process, so that clients cannot choose keys whose hashes collide. It never affects stored data
-    /// or responses.
-    /// </summary>
+    /// <summary>Random for each process, so that clients cannot choose colliding keys. Never affects stored data or responses.</summary>
     private readonly long _seed = HashCode.Combine(typeof(KeyComparer));
 
     public int Compare(ReadOnlyMemory<byte> x, ReadOnlyMemory<byte> y) => x.Span.SequenceCompareTo(y.Span);

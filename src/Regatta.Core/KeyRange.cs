@@ -15,7 +15,6 @@ public readonly struct KeyRange
 
     public KeyRangeKind Kind { get; }
 
-    /// <summary>The inclusive start of the range. For a single-key range, this is the key.</summary>
     public ReadOnlyMemory<byte> Start { get; }
 
     /// <summary>End of the range (exclusive); only valid for <see cref="KeyRangeKind.Interval"/>.</summary>
@@ -23,7 +22,6 @@ public readonly struct KeyRange
 
     public bool IsSingle => Kind == KeyRangeKind.Single;
 
-    /// <summary>Whether the range cannot contain any key, because it ends at or before its start.</summary>
     public bool IsEmpty => Kind == KeyRangeKind.Interval && Start.Span.SequenceCompareTo(End.Span) >= 0;
 
     public static KeyRange Single(ReadOnlyMemory<byte> key) => new(key, default, KeyRangeKind.Single);
@@ -64,9 +62,7 @@ public readonly struct KeyRange
         _ => key.SequenceCompareTo(Start.Span) >= 0 && key.SequenceCompareTo(End.Span) < 0,
     };
 
-    /// <summary>
-    /// Returns the smallest range that contains both this range and the other one. Do not call it with single-key ranges.
-    /// </summary>
+    /// <summary>Do not call it with single-key ranges.</summary>
     internal KeyRange Union(KeyRange other)
     {
         ReadOnlyMemory<byte> start = other.Start.Span.SequenceCompareTo(Start.Span) < 0 ? other.Start : Start;
@@ -75,7 +71,7 @@ public readonly struct KeyRange
         return Interval(start, other.End.Span.SequenceCompareTo(End.Span) > 0 ? other.End : End);
     }
 
-    /// <summary>Compares the ends of two ranges. An open end is the greatest. Do not call it with single-key ranges.</summary>
+    /// <summary>An open end is the greatest. Do not call it with single-key ranges.</summary>
     internal int CompareEnd(KeyRange other) => Kind == other.Kind ? End.Span.SequenceCompareTo(other.End.Span)
         : Kind == KeyRangeKind.From ? 1 : -1;
 

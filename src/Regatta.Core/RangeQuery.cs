@@ -21,7 +21,6 @@ public readonly record struct RangeQuery(
         CountOnly && !Keys.IsSingle && (Limit | MinModRevision | MaxModRevision | MinCreateRevision | MaxCreateRevision) == 0;
 }
 
-/// <summary>One page of the result of a range query.</summary>
 /// <param name="More">At least one more matching record exists after this page.</param>
 /// <param name="Count">
 /// The number of records in this page. For a count-only query, the total number of matches, up to the query's limit.

@@ -1,12 +1,8 @@
 namespace Regatta.Core;
 
-/// <summary>The metadata that is stored with a value.</summary>
-/// <param name="CreateRevision">Revision that created the key; a key that is deleted and put again gets a new one.</param>
-/// <param name="ModRevision">Revision of the last put to the key.</param>
-/// <param name="Version">Number of puts since the key was created; 1 for the first.</param>
 public readonly record struct RecordHeader(long CreateRevision, long ModRevision, long Version)
 {
-    /// <summary>The id of the key's lease, or 0 if it has none. The key is deleted when the lease ends.</summary>
+    /// <summary>The id of the key's lease, or 0 if it has none.</summary>
     public long Lease { get; init; }
 }
 

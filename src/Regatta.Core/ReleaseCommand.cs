@@ -8,11 +8,9 @@ namespace Regatta.Core;
 /// or duplicate command is harmless.
 /// </summary>
 /// <remarks>
-/// The command that turns staged releases on (<c>StagedRevisionScheme.StagedSinceRevision == Revision</c>) ignores
-/// <paramref name="BaseRevision"/>, because clients might still be writing. It is skipped if the table has already reached the command's
-/// revision, or has leases.
+/// The command that turns staged releases on (<c>Staging.StagedSinceRevision == Revision</c>) ignores <paramref name="BaseRevision"/>,
+/// because clients might still be writing. It is skipped if the table has already reached the command's revision, or has leases.
 /// </remarks>
-/// <param name="Incarnation">Identifies the table that the command applies to.</param>
 /// <param name="Revision">The table's revision after the command.</param>
 /// <param name="Staging">The table's role in staged releases from this revision on.</param>
 public sealed record ReleaseCommand(Incarnation Incarnation, long BaseRevision, long Revision, StagedRevisionScheme Staging) : TableCommand
@@ -35,5 +33,5 @@ public sealed record ReleaseCommand(Incarnation Incarnation, long BaseRevision, 
 
 /// <summary>A metadata record that is replicated and backed up with its table, but is stored outside the table's key space.</summary>
 /// <param name="Id">The record's id, which must not be negative.</param>
-/// <param name="Value">The record's new value. An empty value deletes the record.</param>
+/// <param name="Value">An empty value deletes the record.</param>
 public readonly record struct HiddenRecord(long Id, ReadOnlyMemory<byte> Value);

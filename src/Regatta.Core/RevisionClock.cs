@@ -32,6 +32,5 @@ public static class RevisionClock
     /// </summary>
     public static bool IsInRange(DateTimeOffset time) => At(time) is > 0 and < MaxRevision;
 
-    /// <summary>Converts a number of revisions to a duration, at 10 µs per revision.</summary>
     public static TimeSpan ToDuration(long revisions) => TimeSpan.FromTicks(revisions * TicksPerRevision);
 }

@@ -2,7 +2,7 @@ namespace Regatta.Core;
 
 /// <summary>
 /// Determines which revision numbers a staged table, or a ring's copy of it, may use. Each ring reads its own copy, but clients see all
-/// copies under one name, so their revisions must not collide. Each copy therefore uses only the revisions that equal <c>2 * Slot</c>
+/// copies under one name, so their revisions must not collide. Each copy therefore uses only the revisions that equal <c>2 * RingSlot</c>
 /// modulo <see cref="RevisionStride"/>. All fields are 0 for an ordinary table.
 /// </summary>
 /// <remarks>See docs/design/decisions/0050.</remarks>
@@ -23,10 +23,6 @@ public readonly record struct StagedRevisionScheme(int RingSlot, long StagedSinc
 
     public bool IsRingCopy => RingSlot > 0;
 
-    /// <summary>
-    /// Returns the next revision after <paramref name="revision"/> that this table may use. A staged table and its rings' copies each use
-    /// different revision numbers.
-    /// </summary>
     public long NextRevision(long revision) => revision + RevisionStride - ((revision + RevisionStride - (2 * RingSlot)) % RevisionStride);
 
     /// <summary>
@@ -50,9 +46,6 @@ public readonly record struct StagedRevisionScheme(int RingSlot, long StagedSinc
     /// </remarks>
     public long ToClientRevision(long revision) => IsRingCopy && revision == NextRevision(ForkRevision) ? ForkRevision : revision;
 
-    /// <summary>
-    /// Converts a revision that a client sees to the stored revision. This is the inverse of <see cref="ToClientRevision"/>, which explains
-    /// when the two differ.
-    /// </summary>
+    /// <summary>The inverse of <see cref="ToClientRevision"/>, which explains when the two differ.</summary>
     public long ToStoredRevision(long revision) => IsRingCopy && revision == ForkRevision ? NextRevision(ForkRevision) : revision;
 }

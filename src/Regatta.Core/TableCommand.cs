@@ -35,11 +35,8 @@ public sealed record CommandOrigin(string Author, long Time)
     public ActivityContext? Trace { get; init; }
 }
 
-/// <summary>Sets one key.</summary>
-/// <param name="WantPrevious">Return the replaced record, if any.</param>
 public sealed record PutCommand(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious) : TableCommand;
 
-/// <summary>Deletes every key of a range.</summary>
 /// <param name="WantPrevious">Return all deleted records, in key order.</param>
 /// <param name="WantCount">Return the number of deleted keys (also returned if <paramref name="WantPrevious"/> is set).</param>
 public sealed record DeleteRangeCommand(KeyRange Range, bool WantPrevious, bool WantCount) : TableCommand;
@@ -57,7 +54,7 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
     /// </summary>
     public bool IsEtcd { get; init; }
 
-    /// <summary>Whether both branches contain only reads. Such a transaction needs no Raft entry and creates no revision.</summary>
+    /// <summary>A read-only transaction needs no Raft entry and creates no revision.</summary>
     public bool IsReadOnly => Success.All(IsRead) && Failure.All(IsRead);
 
     /// <summary>All operations in both branches, including those of nested transactions.</summary>
@@ -90,7 +87,7 @@ public sealed record CompactCommand(long Revision) : TableCommand;
 /// </summary>
 public sealed record RetireCommand : TableCommand;
 
-/// <summary>Grants a lease. The keys attached to it are deleted when it ends. The command creates no revision.</summary>
+/// <summary>The command creates no revision.</summary>
 /// <param name="Id">The lease's id, which must be nonzero and not already in use.</param>
 /// <param name="Ttl">How long the lease lasts without being renewed, in seconds.</param>
 public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
@@ -120,7 +117,6 @@ public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : Ta
 /// force.
 /// </summary>
 /// <param name="Epoch">A site epoch that begins with the break. Ignored unless it is later than the table's epoch.</param>
-/// <param name="Incarnation">Identifies the table that the command applies to.</param>
 public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
 {
     /// <summary>
@@ -135,12 +131,10 @@ public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation In
 /// the table has been recreated or is not at revision <paramref name="BaseRevision"/>. Each revision is therefore applied exactly once and
 /// in order, even if a batch is proposed repeatedly or by several nodes.
 /// </summary>
-/// <param name="Incarnation">Identifies the table, as distinct from earlier or later tables with the same name.</param>
 /// <param name="BaseRevision">The table's revision immediately before the first command, 0 or more.</param>
 /// <param name="Commands">The commands in revision order, with none left out. Batches cannot be nested.</param>
 public sealed record ReplicatedBatch(Incarnation Incarnation, long BaseRevision, ImmutableArray<TableCommand> Commands) : TableCommand
 {
-    /// <summary>Whether this batch is the next one to apply to a table with the given incarnation and revision.</summary>
     public bool Follows(Incarnation incarnation, long revision) => Incarnation == incarnation && BaseRevision == revision;
 }
 
@@ -157,7 +151,6 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long BaseRevision,
 /// <param name="FilesHash">Hash of the snapshot's files: equal hashes mean equal state.</param>
 public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 FilesHash) : TableCommand
 {
-    /// <summary>The site epoch, which identifies the leader site as of the snapshot's revision.</summary>
     public SiteEpoch Epoch { get; init; }
 
     public bool IsErasure => Revision == 0;
@@ -192,7 +185,7 @@ public abstract record TxnOp
         /// <summary>Whether the key keeps its current lease, as with etcd's <c>ignore_lease</c>. If so, <see cref="Lease"/> is 0.</summary>
         public bool IgnoreLease { get; init; }
 
-        /// <summary>The id of the lease to attach the key to, or 0 for no lease. The key is deleted when the lease ends.</summary>
+        /// <summary>The id of the lease to attach the key to, or 0 for no lease.</summary>
         public long Lease { get; init; }
 
         /// <summary>
@@ -200,10 +193,7 @@ public abstract record TxnOp
         /// </summary>
         public long LeaseTtl { get; init; }
 
-        /// <summary>
-        /// Whether the put keeps the key's current value or lease. Such a put causes the transaction to be refused if the key does not
-        /// exist.
-        /// </summary>
+        /// <summary>If so, the transaction is refused when the key does not exist.</summary>
         internal bool RequiresExistingKey => IgnoreValue || IgnoreLease;
     }
 
@@ -213,6 +203,5 @@ public abstract record TxnOp
     public sealed record Select(EtcdRangeQuery Selection) : TxnOp;
 
     /// <summary>A nested transaction; only in etcd's API.</summary>
-    /// <param name="Command">The nested transaction, which follows the rules of etcd's API.</param>
     public sealed record Txn(TxnCommand Command) : TxnOp;
 }

@@ -13,8 +13,8 @@ public readonly record struct TableHash(UInt128 Value)
     // lengths mark where the key and the value end.
     private const int RecordPrefixBytes = (2 * sizeof(int)) + (3 * sizeof(long));
 
-    /// <summary>Computes the hash of all records in the view. Takes time proportional to the table's size.</summary>
-    /// <exception cref="OperationCanceledException">The token was cancelled. It is checked before each record.</exception>
+    /// <summary>Takes time proportional to the table's size.</summary>
+    /// <exception cref="OperationCanceledException">Checked before each record.</exception>
     public static TableHash Of(ITableView view, CancellationToken cancellationToken)
     {
         var hash = new XxHash128();

@@ -1,6 +1,5 @@
 namespace Regatta.Node;
 
-/// <summary>Why a node stopped.</summary>
 /// <param name="Code">
 /// Exit code of the process: 0 after a requested stop, or when the node was removed from its site; 1 after a failure.
 /// </param>

@@ -48,9 +48,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
     /// <summary>The address that the node listens on for clients, with the actual port number.</summary>
     public ListenAddress ApiAddress { get; }
 
-    /// <summary>
-    /// The address that the node listens on for follower sites, with the actual port number. Null if that port is disabled.
-    /// </summary>
+    /// <summary>The address for follower sites, with the actual port number. Null if that port is disabled.</summary>
     public ListenAddress? ReplicationAddress { get; }
 
     /// <summary>The etcd API address of each table that has one, with the actual port number.</summary>
@@ -72,7 +70,6 @@ public sealed partial class RegattaNode : IAsyncDisposable
     /// Starts a node. Normally, all undamaged tables accept writes when this returns. Writes become available later if the site has no
     /// quorum, or is still checking whether another site was promoted; see <see cref="NotReadyReasons"/>.
     /// </summary>
-    /// <param name="options">The node's configuration, which this method validates.</param>
     /// <param name="loggers">The logger factory. The node does not dispose it.</param>
     /// <exception cref="NodeStartException">The node cannot start with these options; the message says what to change.</exception>
     public static Task<RegattaNode> StartAsync(

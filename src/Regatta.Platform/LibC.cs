@@ -29,7 +29,7 @@ internal static partial class LibC
 
     private static int ReadOnlyCloseOnExec => OperatingSystem.IsMacOS() ? 0x100_0000 : 0x8_0000;
 
-    /// <summary>Opens a path for reading. Unlike .NET's file APIs, this can open directories and locked files.</summary>
+    /// <summary>Unlike .NET's file APIs, this can open directories and locked files.</summary>
     internal static SafeFileHandle OpenToRead(string path) => Open(path, ReadOnlyCloseOnExec) is >= 0 and int descriptor
         ? new SafeFileHandle(descriptor, ownsHandle: true)
         : throw SystemError.CreateException("open", path);

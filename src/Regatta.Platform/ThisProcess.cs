@@ -4,7 +4,6 @@ using System.Text;
 
 namespace Regatta.Platform;
 
-/// <summary>Platform-specific properties of the current process, such as its C library and its limit of open files.</summary>
 public static class ThisProcess
 {
     /// <summary>

@@ -82,7 +82,7 @@ internal static class TimerWheel
         }
     }
 
-    /// <summary>One timer on the wheel. Its state is guarded by <c>Gate</c>.</summary>
+    /// <summary>Its state is guarded by <c>Gate</c>.</summary>
     private sealed class WheelTimer(TimerCallback callback, object? state) : ITimer, IThreadPoolWorkItem
     {
         private LinkedListNode<WheelTimer>? _node;

@@ -31,7 +31,6 @@ internal sealed class AppendDeadline : IDisposable
             static state => ((AppendDeadline)state!).CheckTimeout(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
-    /// <summary>Starts the timeout for a request.</summary>
     /// <param name="token">The caller's token, which also cancels the returned token.</param>
     /// <returns>A token that is cancelled when the request times out.</returns>
     public CancellationToken Begin(CancellationToken token)
@@ -48,7 +47,6 @@ internal sealed class AppendDeadline : IDisposable
         return _cancellation.Token;
     }
 
-    /// <summary>Stops the timeout when the request has ended.</summary>
     /// <returns>True if this object can be reused; false if the request timed out or was cancelled.</returns>
     public bool TryEnd()
     {

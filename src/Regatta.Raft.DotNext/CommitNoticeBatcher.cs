@@ -26,7 +26,6 @@ internal sealed class CommitNoticeBatcher
             sender.Add(notice);
     }
 
-    /// <summary>Passes each commit notice received from another node to the log of its Raft group.</summary>
     /// <param name="findLog">Returns a group's log, or null if the group is not running on this node.</param>
     /// <exception cref="InvalidDataException">The bytes are malformed; nothing was changed.</exception>
     public static async ValueTask ReceiveAsync(ReadOnlyMemory<byte> message, Func<long, EntryLog?> findLog)
@@ -55,7 +54,6 @@ internal sealed class CommitNoticeBatcher
     private static CommitNotice[] Decode(ReadOnlyMemory<byte> message) =>
         [.. PeerMessageCodec.DecodeRows(message, 3).Select(static row => new CommitNotice(row[0], TermBound.Validate(row[1]), row[2]))];
 
-    /// <summary>Collects the latest unsent commit notice of each group for one node, and sends them in batches.</summary>
     private sealed class PeerSender(IPeer peer, TimeSpan timeout, TimeProvider time) : IThreadPoolWorkItem
     {
         private readonly Lock _gate = new();
@@ -109,6 +107,5 @@ internal sealed class CommitNoticeBatcher
     }
 }
 
-/// <summary>A leader's notice to its followers that a group's log is committed up to <c>Index</c>.</summary>
 /// <param name="Term">The sender's term as leader.</param>
 internal readonly record struct CommitNotice(long Group, long Term, long Index);

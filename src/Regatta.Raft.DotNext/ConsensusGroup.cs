@@ -9,10 +9,7 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>
-/// Implements one Raft group on top of the DotNext library's <c>RaftCluster</c>. DotNext handles elections, replication and commits;
-/// Regatta supplies the log and the transport.
-/// </summary>
+/// <summary>DotNext handles elections, replication and commits; Regatta supplies the log and the transport.</summary>
 internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
 {
     private static readonly TimeSpan CampaignDelay = TimeSpan.FromMilliseconds(10);
@@ -168,10 +165,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     }
 
     /// <summary>
-    /// Runs the leader's periodic work. Starts an AppendEntries broadcast if entries are uncommitted, no quorum has answered recently, or
-    /// the broadcast interval has elapsed. Otherwise, the cheaper <see cref="HeartbeatBatcher"/> are enough.
+    /// Starts an AppendEntries broadcast if entries are uncommitted, no quorum has answered recently, or the broadcast interval has
+    /// elapsed. Otherwise, the cheaper batched heartbeats are enough.
     /// </summary>
-    /// <param name="now">The current timestamp.</param>
     /// <returns>
     /// True if this node is an idle, healthy leader, so the caller should send heartbeats. A leader whose replication is stuck returns
     /// false, so that its followers time out and replace it.
@@ -187,8 +183,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         bool isStuck = requestedAt > broadcastAt && _time.GetElapsedTime(requestedAt, now) >= _options.ElectionTimeout;
         bool hasQuorum = quorumContact is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
         bool isIdle = hasQuorum && _entries.CommitIndex == _entries.LastIndex;
-        // If we asked DotNext for a broadcast and none has started since (wanted > broadcast), ask again. DotNext can miss a request that
-        // arrives just as another broadcast begins.
+        // If we asked DotNext for a broadcast and none has started since, ask again. DotNext can miss a request that arrives just as
+        // another broadcast begins.
         if (!isIdle || requestedAt > broadcastAt || _time.GetElapsedTime(broadcastAt, now) >= _options.IdleAppendInterval)
             BroadcastAppendEntries();
         return isIdle && !isStuck;
@@ -197,8 +193,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     public bool IsHeartbeatDue(long node, long now) => GetMember(node).IsHeartbeatDue(now);
 
     /// <summary>
-    /// Handles a follower's reply to a heartbeat. DotNext does not see these replies. So if the follower refused the heartbeat, this starts
-    /// an AppendEntries broadcast to let DotNext discover the follower's state.
+    /// DotNext does not see heartbeat replies. So if the follower refused the heartbeat, this starts an AppendEntries broadcast to let
+    /// DotNext discover the follower's state.
     /// </summary>
     /// <param name="term">The term in which this node sent the heartbeat.</param>
     public void OnHeartbeatReply(long node, long term, HeartbeatReply reply, long sentAt)
@@ -249,8 +245,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     }
 
     /// <summary>
-    /// Waits for an AppendEntries broadcast by calling <c>wait</c>. A race in DotNext can make <c>wait</c> return without waiting, so it is
-    /// called again whenever it completes synchronously.
+    /// A race in DotNext can make <c>wait</c> return without waiting, so it is called again whenever it completes synchronously.
     /// </summary>
     internal static async ValueTask WaitForBroadcastAsync(Func<ValueTask> wait)
     {
@@ -278,9 +273,6 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
             LastLeaderContact(this) = DistantPast;
     }
 
-    /// <summary>
-    /// Whether a received term exceeds this node's term by more than the increase that <see cref="TermBound"/> allows per message.
-    /// </summary>
     private bool IsTermTooFarAhead(long term) => TermBound.Clamp(term, _entries.Term) < term;
 
     /// <summary>
@@ -393,13 +385,11 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "lastUpdated")]
     private static extern ref Timestamp LastLeaderContact(RaftCluster<GroupMemberProxy> cluster);
 
-    /// <summary>DotNext's timeouts and settings for one group, derived from <c>GroupOptions</c>.</summary>
     private sealed class Configuration(GroupOptions options, bool isPreferredLeader) : IClusterMemberConfiguration
     {
         /// <summary>
         /// DotNext's heartbeat interval, as a multiple of the minimum election timeout. The value is deliberately above 1, because
-        /// DotNext's heartbeats are only a fallback. Regatta's own batched <see cref="HeartbeatBatcher"/> keep the followers from starting
-        /// elections.
+        /// DotNext's heartbeats are only a fallback. Regatta's own batched heartbeats keep the followers from starting elections.
         /// </summary>
         public double HeartbeatThreshold { get; } = 1.25 * options.IdleAppendInterval / GetMinTimeout(options, isPreferredLeader);
 
@@ -425,8 +415,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMemberProxy>
         /// </summary>
         public bool IsLeaderLeaseEnabled => false;
 
-        // Returns the minimum election timeout. It is halved on the node that we prefer as the group's leader, so that this node campaigns
-        // first. This cannot disrupt a live leader, because the other nodes vote only after the full timeout.
+        // The timeout is halved on the preferred leader, so that it campaigns first. This cannot disrupt a live leader, because the other
+        // nodes vote only after the full timeout.
         private static TimeSpan GetMinTimeout(GroupOptions options, bool isPreferredLeader) =>
             isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
     }

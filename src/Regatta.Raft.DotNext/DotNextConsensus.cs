@@ -9,7 +9,6 @@ using Regatta.Transport;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>Runs one table's Raft group on the DotNext library, the alternative to Regatta's own engine.</summary>
 internal sealed class DotNextConsensus : IConsensus
 {
     private readonly long _groupId;
@@ -182,18 +181,12 @@ internal sealed class DotNextConsensus : IConsensus
         }
     }
 
-    /// <summary>
-    /// Creates this group's heartbeat for the given node. <see cref="HeartbeatBatcher"/> sends it in a batch with those of other groups.
-    /// </summary>
-    /// <param name="now">The current timestamp.</param>
     /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
     public Heartbeat? CreateHeartbeat(long node, long now) =>
         _group.IsHeartbeatDue(node, now) && _log.LeaderTerm is var term && _entryLog.GetIndexesInTerm(term) is { } end
             ? new Heartbeat(_groupId, term, end.LastIndex, end.CommitIndex)
             : null;
 
-    /// <summary>Periodic work of a leader: starts an AppendEntries broadcast if one is due.</summary>
-    /// <param name="now">The current timestamp.</param>
     /// <returns>True if heartbeats may be sent: this node leads and its replication works.</returns>
     public bool Tick(long now)
     {
@@ -209,12 +202,11 @@ internal sealed class DotNextConsensus : IConsensus
         }
     }
 
-    /// <summary>Handles the answer to a heartbeat.</summary>
     /// <param name="sentAt">A timestamp taken before the heartbeat was sent.</param>
     public void OnHeartbeatReply(long node, Heartbeat heartbeat, HeartbeatReply reply, long sentAt) =>
         _group.OnHeartbeatReply(node, heartbeat.Term, reply, sentAt);
 
-    /// <summary>Handles a leader's heartbeat. Returns an empty reply if the previous heartbeat is still being processed.</summary>
+    /// <summary>Returns an empty reply if the previous heartbeat is still being processed.</summary>
     public async ValueTask<HeartbeatReply> OnHeartbeatAsync(long from, Heartbeat heartbeat, CancellationToken cancellationToken)
     {
         if (Interlocked.Exchange(ref _isHandlingHeartbeat, 1) != 0)

@@ -24,7 +24,6 @@ public sealed class DotNextEngine : ConsensusEngine
     internal override INodeConsensus Start(EngineContext node) => new DotNextNode(node);
 }
 
-/// <summary>The running DotNext engine of one node: tracks its Raft groups, and batches their heartbeats and commit notices.</summary>
 internal sealed class DotNextNode : INodeConsensus
 {
     private readonly ConcurrentDictionary<long, DotNextConsensus> _groups = new();

@@ -183,9 +183,7 @@ internal sealed class DotNextLogAdapter(string baseLogDirectory, EntryLog entrie
         return LogRecord.Create(entry.Term, entry.IsConfiguration, copy.Span);
     }
 
-    /// <summary>
-    /// A state machine that does nothing. The base class's constructor requires one, but Regatta applies entries without DotNext.
-    /// </summary>
+    /// <summary>The base class's constructor requires a state machine, but Regatta applies entries without DotNext.</summary>
     private sealed class NullStateMachine : IStateMachine
     {
         public static readonly NullStateMachine Instance = new();

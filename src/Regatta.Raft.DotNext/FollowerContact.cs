@@ -10,7 +10,6 @@ internal sealed class FollowerContact
     private long _term;
     private long _ackedRequestSentAt;
 
-    /// <summary>Records that the follower has answered a request from this leader.</summary>
     /// <param name="term">The leader's term, which the follower's reply has confirmed.</param>
     /// <param name="sentAt">A timestamp taken before the request was sent.</param>
     public void Record(long term, long sentAt)

@@ -27,15 +27,14 @@ internal sealed partial class GroupMemberProxy
     public long LastAppendAt => Volatile.Read(ref _lastAppendAt);
 
     /// <summary>
-    /// Whether to send the member a heartbeat now. The heartbeat is skipped if another request is in flight, or was sent within the last
-    /// eighth of a heartbeat interval. This window is short because, after a skip, the member waits a full interval for the next heartbeat.
+    /// The heartbeat is skipped if another request is in flight, or was sent within the last eighth of a heartbeat interval. This window is
+    /// short because, after a skip, the member waits a full interval for the next heartbeat.
     /// </summary>
-    /// <param name="now">The current timestamp.</param>
     public bool IsHeartbeatDue(long now) =>
         Volatile.Read(ref _inFlightCount) == 0
             && context.Time.GetElapsedTime(Volatile.Read(ref _lastSentAt), now) >= context.Options.HeartbeatInterval / 8;
 
-    /// <summary>Sends AppendEntries to the member. If the member refuses, retries at once from an earlier point in the log.</summary>
+    /// <summary>If the member refuses, retries at once from an earlier point in the log.</summary>
     /// <remarks>
     /// DotNext itself retries only after all members have answered or timed out. With DotNext, a new leader's first AppendEntries is always
     /// refused. So without our retry, one unresponsive member of three would block a new leader's commits until its request timed out.
@@ -120,8 +119,7 @@ internal sealed partial class GroupMemberProxy
     }
 
     /// <summary>
-    /// Returns the member's connection. Throws while the member is unresponsive, because DotNext would otherwise build up a queue of
-    /// requests and send them one by one.
+    /// Throws while the member is unresponsive, because DotNext would otherwise build up a queue of requests and send them one by one.
     /// </summary>
     /// <exception cref="MemberUnavailableException">The member is not connected, or has stopped answering.</exception>
     private IPeer GetAvailablePeer()
@@ -155,8 +153,8 @@ internal sealed partial class GroupMemberProxy
     private bool IsUnresponsive(IPeer target) => target.TimeSinceLastMessage >= AppendDeadline.GetIdleTimeout(context.Options);
 
     /// <summary>
-    /// Returns the result to report to DotNext for a follower's reply. DotNext counts only <c>ReplicatedWithLeaderTerm</c> towards a
-    /// commit, so this method changes it to <c>Replicated</c> when counting it would be unsafe.
+    /// DotNext counts only <c>ReplicatedWithLeaderTerm</c> towards a commit, so this method changes it to <c>Replicated</c> when counting
+    /// it would be unsafe.
     /// </summary>
     /// <remarks>
     /// There are two unsafe cases. In the first, the request did not end with an entry of the current term (Raft paper, section 5.4.2). In
@@ -168,9 +166,6 @@ internal sealed partial class GroupMemberProxy
             ? HeartbeatResult.Replicated
             : result;
 
-    /// <summary>
-    /// A follower's reply to one AppendEntries, plus the details of the request that decide whether the reply counts towards a commit.
-    /// </summary>
     /// <param name="IsPartial">Whether the size limit kept the request from carrying all the entries that DotNext wanted to send.</param>
     /// <param name="LastTerm">The term of the request's last entry, or its prevLogTerm if it had no entries.</param>
     private readonly record struct AppendOutcome(AppendReply Reply, bool IsPartial, long LastTerm)

@@ -32,9 +32,7 @@ internal sealed partial class GroupMemberProxy(long groupId, long nodeId, IPeer?
 
     public long NodeId => nodeId;
 
-    /// <summary>
-    /// The member's DotNext id. It depends only on the node id, so that a recorded vote stays valid if the node's address changes.
-    /// </summary>
+    /// <summary>Depends only on the node id, so that a recorded vote stays valid if the node's address changes.</summary>
     public ClusterMemberId Id { get; } = ToMemberId(nodeId);
 
     public EndPoint EndPoint { get; } = new DnsEndPoint($"node-{nodeId}", 1);
@@ -151,7 +149,6 @@ internal sealed partial class GroupMemberProxy(long groupId, long nodeId, IPeer?
 
     private IPeer GetPeer() => peer ?? throw new InvalidOperationException($"Node {nodeId} was about to send a Raft message to itself.");
 
-    /// <summary>Sends a request to the member, and reports a failure or timeout as <c>MemberUnavailableException</c>.</summary>
     /// <param name="token">The caller's token, used only to distinguish cancellation by the caller from a timeout.</param>
     private async Task<ReadOnlyMemory<byte>> CallAsync(
         IPeer target, PeerMethod method, byte[] request, CancellationToken deadline, CancellationToken token)
@@ -171,10 +168,6 @@ internal sealed partial class GroupMemberProxy(long groupId, long nodeId, IPeer?
     }
 }
 
-/// <summary>
-/// The log, options, vote tallies and callbacks of one Raft group, shared by all its <c>GroupMemberProxy</c> proxies on this node.
-/// </summary>
-/// <param name="Log">The group's log on this node.</param>
 /// <param name="MemberCount">Members of the group, this node included.</param>
 /// <param name="IsTransfer">Returns true while this node runs an election that the leader requested (leadership transfer).</param>
 /// <param name="OnFollowerBehind">

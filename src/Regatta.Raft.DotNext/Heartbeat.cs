@@ -24,7 +24,6 @@ internal readonly record struct Heartbeat(long Group, long Term, long LastIndex,
     public AppendRequest ToRequest() => new(Term, LastIndex, Term, Commit, []);
 }
 
-/// <summary>A follower's answer to one group's <c>Heartbeat</c>.</summary>
 /// <param name="Term">
 /// The follower's term, or 0 if the group could not answer because it is busy, stopping, or not running on that node.
 /// </param>

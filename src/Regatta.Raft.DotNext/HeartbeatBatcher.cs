@@ -13,15 +13,13 @@ internal sealed class HeartbeatBatcher
     private readonly Func<IEnumerable<DotNextConsensus>> _getGroups;
     private readonly TimeProvider _time;
 
-    /// <param name="getGroups">Returns all groups that run on this node.</param>
-    /// <param name="timeout">How long to wait for the reply to a batch of heartbeats.</param>
     public HeartbeatBatcher(SiteMembers members, Func<IEnumerable<DotNextConsensus>> getGroups, TimeSpan timeout, TimeProvider time)
     {
         (_getGroups, _time) = (getGroups, time);
         _senders = members.IsSingleNode ? [] : [.. members.Peers.Select(peer => new PeerSender(peer, timeout, time))];
     }
 
-    /// <summary>Sends one batch of heartbeats to each node. Does not wait for the replies.</summary>
+    /// <summary>Does not wait for the replies.</summary>
     public void Send()
     {
         long now = _time.GetTimestamp();
@@ -30,13 +28,11 @@ internal sealed class HeartbeatBatcher
             sender.Send(ledGroups, now);
     }
 
-    /// <summary>Passes each heartbeat received from another node to its Raft group.</summary>
     /// <param name="findGroup">Returns the group with the given id, or null if it is not running on this node.</param>
     /// <param name="timeout">
     /// How long to wait for the groups to answer. If a group takes longer, an empty reply is sent on its behalf, so that it does not delay
     /// the others.
     /// </param>
-    /// <returns>The encoded replies, one per heartbeat.</returns>
     /// <exception cref="InvalidDataException">The message is malformed. No heartbeat was processed.</exception>
     public static async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(
         long from, ReadOnlyMemory<byte> message, Func<long, DotNextConsensus?> findGroup, TimeSpan timeout, TimeProvider time,
@@ -66,12 +62,9 @@ internal sealed class HeartbeatBatcher
         }
     }
 
-    /// <summary>Sends batched heartbeats to one node, limits the unanswered ones, and passes the replies to the groups.</summary>
     private sealed class PeerSender(IPeer peer, TimeSpan timeout, TimeProvider time)
     {
-        /// <summary>
-        /// The maximum number of heartbeat batches in flight to one node. This keeps them from piling up if the node hangs.
-        /// </summary>
+        /// <summary>Keeps heartbeat batches from piling up if the node hangs.</summary>
         private const int MaxInFlight = 3;
 
         private int _inFlightCount;

@@ -80,10 +80,7 @@ internal sealed class ProposalLogEntry(long term, ReadOnlyMemory<byte> payload, 
 {
     public long Term => term;
 
-    /// <summary>
-    /// Tracks the callers that are waiting for this entry's writes. The log keeps this object with the entry, so that the callers get their
-    /// results when the entry is applied.
-    /// </summary>
+    /// <summary>The log keeps this object with the entry, so that the callers get their results when the entry is applied.</summary>
     public ProposedEntry Proposal => proposal;
 
     bool IDataTransferObject.IsReusable => true;

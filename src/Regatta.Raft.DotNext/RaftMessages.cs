@@ -20,13 +20,12 @@ internal readonly record struct AppendRequest(long Term, long PreviousIndex, lon
 /// </summary>
 internal readonly record struct SnapshotNotice(long Term, long Index, long SnapshotTerm);
 
-/// <summary>A follower's reply to an <c>AppendRequest</c> or a <c>SnapshotNotice</c>.</summary>
 /// <param name="LastIndex">
 /// If accepted: the last index that the follower has. If refused: a hint for the index after which to retry.
 /// </param>
 internal readonly record struct AppendReply(long Term, HeartbeatResult Result, long LastIndex);
 
-/// <summary>Encodes and decodes the DotNext engine's Raft messages. Malformed bytes cause an <see cref="InvalidDataException"/>.</summary>
+/// <summary>Malformed bytes cause an <see cref="InvalidDataException"/>.</summary>
 /// <remarks>
 /// Layout: <c>[format u8 = 1]</c>, then the fields as i64 LE in declaration order. An <c>AppendRequest</c> ends with
 /// <c>[entry count i64 LE]</c> and, per entry, <c>[length u32 LE][record without its checksum]</c>. The receiver computes the checksum

@@ -5,7 +5,6 @@ using Regatta.RaftLog.Log;
 
 namespace Regatta.Raft.DotNext;
 
-/// <summary>A log entry from a leader's AppendEntries request, adapted to DotNext's entry interface.</summary>
 /// <param name="record">A <see cref="LogRecord"/> without its checksum; a slice of the received message, not a copy.</param>
 internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEntry
 {
@@ -32,7 +31,6 @@ internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEn
         where TWriter : IAsyncBinaryWriter => writer.Invoke(Payload, token);
 }
 
-/// <summary>The entries of one received AppendEntries request, as the enumerator from which DotNext appends them to the log.</summary>
 internal sealed class ReceivedEntries(ReceivedEntry[] entries) : ILogEntryProducer<ReceivedEntry>
 {
     private int _nextPosition;

@@ -12,10 +12,6 @@ internal sealed class ReplicationStallDetector(EntryLog log, TimeSpan timeout, T
     private long _lastSeenBroadcastAt;
     private long _lastProgressAt;
 
-    /// <summary>
-    /// Whether a synced entry has been waiting to commit for at least <c>timeout</c>, with no commit or broadcast in that time.
-    /// </summary>
-    /// <param name="broadcastAt">The timestamp of the leader's last AppendEntries broadcast.</param>
     public bool IsStalled(long broadcastAt)
     {
         long commit = log.CommitIndex;

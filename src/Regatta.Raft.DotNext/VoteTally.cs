@@ -18,7 +18,6 @@ internal sealed class VoteTally(int memberCount)
     /// <summary>A token that is cancelled as soon as the candidate has won a majority, or can no longer win one.</summary>
     public CancellationToken Decided => _decided.Token;
 
-    /// <summary>Records that the given member is being asked for its vote.</summary>
     /// <returns>False if the member was already asked, which means that a new election has begun.</returns>
     public bool TryRegister(long nodeId)
     {
@@ -52,7 +51,6 @@ internal sealed class CurrentVoteTally(int memberCount)
     private readonly Lock _gate = new();
     private VoteTally _current = new(memberCount);
 
-    /// <summary>Registers a vote request to the given member, and returns the tally in which to count the reply.</summary>
     public VoteTally Register(long nodeId)
     {
         lock (_gate)

@@ -1,9 +1,6 @@
 namespace Regatta.RaftLog;
 
-/// <summary>
-/// Why a write or a read barrier (the leadership check of a linearizable read) failed in a table's Raft group. The accompanying message
-/// tells the client the reason and what to do.
-/// </summary>
+/// <summary>The message that accompanies a failure tells the client the reason and what to do.</summary>
 public enum GroupFailure
 {
     None = 0,

@@ -2,9 +2,6 @@ using System.Diagnostics.Metrics;
 
 namespace Regatta.RaftLog;
 
-/// <summary>
-/// Metrics for Raft log syncs, proposed writes, applied entries, read barriers and table flushes, in the meter <c>Regatta</c>.
-/// </summary>
 internal static class RaftMetrics
 {
     private static readonly Meter Meter = new("Regatta");

@@ -18,7 +18,6 @@ public static class CommandMessages
 {
     private static readonly ByteString OpenRangeEnd = ByteString.CopyFrom(0);
 
-    /// <summary>Converts a command to the protobuf message that is sent to follower sites.</summary>
     /// <param name="command">
     /// A command read from the changelog. Such commands contain no compares, range reads or requests for previous values.
     /// </param>
@@ -100,7 +99,7 @@ public static class CommandMessages
     public static WireEpoch ToProto(SiteEpoch epoch) =>
         new() { Number = (ulong)epoch.Number, Site = Id(epoch.Site), By = Id(epoch.PromotedBy) };
 
-    /// <summary>Converts an epoch from its protobuf form. Returns the default epoch for null.</summary>
+    /// <summary>Returns the default epoch for null.</summary>
     /// <exception cref="InvalidDataException">An id in the message is not 16 bytes long.</exception>
     public static SiteEpoch FromProto(WireEpoch? epoch) =>
         epoch is null ? default : new SiteEpoch((long)Math.Min(epoch.Number, long.MaxValue), Id(epoch.Site), Id(epoch.By));
@@ -170,7 +169,7 @@ public static class CommandMessages
         [.. operations.Select(static operation => ReadLeasedPut(operation) ?? TxnProtoReader.ReadOperation(operation)
             ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
 
-    /// <summary>Converts a put that has a lease from its protobuf form. Returns null for any other operation.</summary>
+    /// <summary>Returns null unless the operation is a put with a lease.</summary>
     private static TxnOp.Put? ReadLeasedPut(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
         ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl }
         : null;

@@ -71,7 +71,6 @@ public sealed class Certificates
 
     private bool IsWithinSite { get; init; }
 
-    /// <summary>Loads this process's certificate, its private key and the trusted CAs from PEM files.</summary>
     /// <param name="now">The time at which the process's certificate must be valid, or null to ignore its dates.</param>
     /// <exception cref="CertificateException">
     /// A file is missing or damaged, the certificate has expired, or the key belongs to another certificate.
@@ -231,7 +230,6 @@ public sealed class Certificates
     private bool IsJoinAuthority(X509Certificate2 authority) =>
         _joinAuthorities.Any(joinCa => joinCa.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));
 
-    /// <summary>Returns why a peer's certificate is refused, or null if it is accepted.</summary>
     /// <param name="expectedHost">The expected server name, or null if the peer is the client.</param>
     /// <remarks>
     /// A node that joins with a token gets a specially marked certificate from a separate CA, the join CA. Unmarked certificates from that

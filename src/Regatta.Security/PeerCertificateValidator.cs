@@ -8,8 +8,6 @@ namespace Regatta.Security;
 internal static class PeerCertificateValidator
 {
     /// <param name="certificate">The peer's certificate, or null if it sent none.</param>
-    /// <param name="chain">The certificate chain that the TLS handshake built.</param>
-    /// <param name="errors">The validation errors that the TLS handshake found.</param>
     /// <param name="expectedHost">The name that the certificate must have, or null to accept any name.</param>
     /// <returns>The reason for refusing the certificate, or null if it is accepted.</returns>
     public static string? Validate(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expectedHost)

@@ -14,8 +14,6 @@ internal sealed class TrustedConnections
     /// <summary>Tells whether a key is revoked, given its <see cref="CertificateNames.HashOf">hash</see>.</summary>
     public Func<string, bool> IsKeyRevoked { get; set; } = static _ => false;
 
-    /// <summary>Registers a connection, so that it is closed if the peer's certificate stops being trusted.</summary>
-    /// <param name="stream">The connection's TLS stream.</param>
     /// <param name="chain">The peer's certificate chain, as validated by the handshake.</param>
     /// <param name="expiryClock">If set, the connection is also closed when a certificate of the chain expires.</param>
     public void Add(object stream, X509Chain chain, Action close, TimeProvider? expiryClock) => _connections.AddOrUpdate(
@@ -55,7 +53,6 @@ internal sealed class TrustedConnections
         return () => time.GetElapsedTime(openedAt) > lifetime;
     }
 
-    /// <summary>An open TLS connection: the peer's root CA and key, and a callback that closes the connection.</summary>
     /// <param name="AuthorityKey">
     /// The root CA's public key. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
     /// </param>

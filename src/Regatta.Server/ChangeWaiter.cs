@@ -27,11 +27,7 @@ internal sealed class ChangeWaiter
     private bool HasChanged => _signals.Exists(static signal => signal.IsCompleted)
         || _groups.Exists(static source => source.Position != PositionOf(source.Group));
 
-    /// <summary>Waits until a condition holds, and checks it again after each change.</summary>
-    /// <param name="condition">
-    /// Evaluates the condition. It must first call <c>Register</c> on its argument for each signal or Raft group that the condition depends
-    /// on.
-    /// </param>
+    /// <param name="condition">Must first call <c>Register</c> for each signal or Raft group that it depends on.</param>
     /// <returns>False if the wait was cancelled.</returns>
     public static async Task<bool> TryWaitUntilAsync(
         Func<ChangeWaiter, bool> condition, TimeProvider time, CancellationToken cancellationToken)
@@ -62,15 +58,10 @@ internal sealed class ChangeWaiter
             _signals.Add(signal.Next);
     }
 
-    /// <summary>
-    /// Registers a Raft group, so that the wait ends when the group reaches a new revision of at least <paramref name="minRevision"/>.
-    /// </summary>
     public void Register(ITableGroup group, long minRevision = 0) =>
         _groups.Add((group, Math.Max(minRevision, group.Reader.Revision + 1), PositionOf(group)));
 
-    /// <summary>
-    /// Waits until a registered source changes, <paramref name="timeout"/> elapses, or the token is cancelled. Never throws.
-    /// </summary>
+    /// <summary>Never throws, not even on a timeout or cancellation.</summary>
     public async Task WaitAsync(TimeSpan timeout, TimeProvider time, CancellationToken cancellationToken)
     {
         if (_groups.Count + _signals.Count == 0)

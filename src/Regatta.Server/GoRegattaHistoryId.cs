@@ -1,9 +1,6 @@
 namespace Regatta.Server;
 
-/// <summary>
-/// Generates and recognizes the history id of a site that follows Go Regatta. A history id identifies the leader site's data set; Go
-/// Regatta has none, so the node that founds the follower site generates one.
-/// </summary>
+/// <summary>Go Regatta has no history id, so the node that founds its follower site generates one.</summary>
 /// <remarks>
 /// These ids are version 8 UUIDs, while Regatta leader sites generate version 4. The version therefore shows whether the original leader
 /// site ran Go Regatta. The id is stored with the node's identity and is part of every table's identity. It never changes, even after a

@@ -6,10 +6,7 @@ using Regatta.Storage;
 
 namespace Regatta.Server;
 
-/// <summary>
-/// Describes why a call failed, with a machine-readable error kind and a message that tells the user what is wrong and what to do.
-/// Immutable.
-/// </summary>
+/// <summary>Why a call failed. The message tells the user what is wrong and what to do. Immutable.</summary>
 internal sealed record ServerError(ErrorKind Kind, string Message)
 {
     public static readonly ServerError Stopping = Unavailable("the node is stopping; try another one");
@@ -85,17 +82,13 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public ServerError With(string name, long value) => With(name, value.ToString(CultureInfo.InvariantCulture));
 
-    /// <summary>
-    /// Returns a copy of this error that points to a line of the user's input file, such as a release plan. Returns the error unchanged if
-    /// the line number is 0.
-    /// </summary>
+    /// <summary>Points to a line of the user's input file, such as a release plan. Line 0 leaves the error unchanged.</summary>
     public ServerError AtLine(uint line) =>
         line == 0 ? this : With("line", line).With("problem", Message) with { Message = $"line {line}: {Message}" };
 
     public ServerException ToException(WriteOutcome outcome = WriteOutcome.Unknown) => new(this, outcome);
 }
 
-/// <summary>Ends a call with a <see cref="ServerError"/>.</summary>
 /// <param name="outcome">Whether the call's write was applied, if that is known.</param>
 internal sealed class ServerException(ServerError error, WriteOutcome outcome) : Exception(error.Message)
 {

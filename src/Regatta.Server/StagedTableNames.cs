@@ -1,9 +1,6 @@
 namespace Regatta.Server;
 
-/// <summary>
-/// Builds and parses the names of the tables that belong to a staged table: <c>TABLE@draft</c> for its draft, and <c>TABLE@RING</c> for
-/// each ring.
-/// </summary>
+/// <summary>A staged table's draft is named <c>TABLE@draft</c>, and each ring table <c>TABLE@RING</c>.</summary>
 internal static class StagedTableNames
 {
     public const string DraftSuffix = "draft";

@@ -4,8 +4,8 @@ using System.Text;
 namespace Regatta.Server;
 
 /// <summary>
-/// Validates table names. A name has 1 to 128 characters from <c>A-Z a-z 0-9 . _ -</c>, and starts with a letter or digit. Such names need
-/// no escaping in metrics, file names, URLs or key prefixes. They never contain a slash, which is the separator in catalogue keys.
+/// A name has 1 to 128 characters from <c>A-Z a-z 0-9 . _ -</c>, and starts with a letter or digit. Such names need no escaping in metrics,
+/// file names, URLs or key prefixes. They never contain a slash, which is the separator in catalogue keys.
 /// </summary>
 internal static class TableName
 {

@@ -18,6 +18,6 @@ internal sealed class WakeAllSignal
         },
         time, cancellationToken);
 
-    /// <summary>Wakes all waiting tasks. Call this after the state has changed.</summary>
+    /// <summary>Call this after the state has changed.</summary>
     public void Raise() => Interlocked.Exchange(ref _nextRaise, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
 }

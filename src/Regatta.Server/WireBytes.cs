@@ -4,15 +4,13 @@ using Regatta.Core;
 
 namespace Regatta.Server;
 
-/// <summary>
-/// Converts bytes and hashes to and from protobuf fields. A hash is encoded as 16 big-endian bytes, which matches its printed form.
-/// </summary>
+/// <summary>A hash is encoded as 16 big-endian bytes, which matches its printed form.</summary>
 internal static class WireBytes
 {
     /// <summary>Wraps the memory without copying it.</summary>
     public static ByteString Wrap(ReadOnlyMemory<byte> bytes) => bytes.IsEmpty ? ByteString.Empty : UnsafeByteOperations.UnsafeWrap(bytes);
 
-    /// <summary>Encodes the running hash of a table's history. An unknown (null) hash becomes an empty field.</summary>
+    /// <summary>An unknown (null) hash becomes an empty field.</summary>
     public static ByteString EncodeHash(ChainHash? chain) => chain is { } hash ? EncodeHash(hash.Value) : ByteString.Empty;
 
     public static ByteString EncodeHash(UInt128 value)

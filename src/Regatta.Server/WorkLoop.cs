@@ -18,10 +18,7 @@ internal static partial class WorkLoop
         CancellationToken stopping) =>
         RunAsync((_, token) => pass(token), signals, time, logger, stopping);
 
-    /// <summary>
-    /// Calls <c>pass</c> repeatedly until cancelled, logging any errors. Each call returns how long to wait before the next. The wait ends
-    /// early on a change in one of <c>signals</c>, or in a signal or Raft group that the call added to its <c>ChangeWaiter</c> argument.
-    /// </summary>
+    /// <summary>Also starts the next pass on a change in a source that the pass registered with its <c>ChangeWaiter</c>.</summary>
     public static async Task RunAsync(
         Func<ChangeWaiter, CancellationToken, Task<TimeSpan>> pass, WakeAllSignal[] signals, TimeProvider time, ILogger logger,
         CancellationToken stopping)

@@ -5,7 +5,6 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 
-/// <summary>The dependencies that all Raft groups of a node share: log store, site members, disk monitor, options and callbacks.</summary>
 internal sealed record GroupContext(
     long NodeId,
     SiteMembers Members,
@@ -34,10 +33,7 @@ internal sealed record GroupContext(
     /// </summary>
     public Action<SnapshotCatchUpRequest> RequestSnapshot { get; init; } = static _ => { };
 
-    /// <summary>
-    /// Called with a group's id when a divergence check finds that this node's copy matches the Raft leader's history, so that the node can
-    /// start serving the table.
-    /// </summary>
+    /// <summary>Called with a group's id when this node's copy is found to match the Raft leader's history.</summary>
     public Action<long> OnHistoryVerified { get; init; } = static _ => { };
 
     /// <summary>Called with a group's id after a commit or a membership change. May run on any thread and must be cheap.</summary>
@@ -50,7 +46,6 @@ internal sealed record GroupContext(
     public Action<long> OnLeaderChanged { get; init; } = static _ => { };
 }
 
-/// <summary>A Raft group's request to fetch a snapshot whose log index is at least <c>MinIndex</c>.</summary>
 /// <param name="LeaderNodeId">The leader to fetch from, or 0 to use any node that has the snapshot.</param>
 internal readonly record struct SnapshotCatchUpRequest(long GroupId, long LeaderNodeId, long MinIndex)
 {

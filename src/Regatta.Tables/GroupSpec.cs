@@ -3,7 +3,6 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Tables;
 
-/// <summary>Identifies and configures the Raft group that a node is to start for a table.</summary>
 /// <param name="Name">The table's name; used only in log messages and directory metadata.</param>
 /// <param name="Incarnation">
 /// Distinguishes the table from a deleted or recreated one of the same name. New storage is created with this value; existing storage with

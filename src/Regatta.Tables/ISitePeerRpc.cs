@@ -25,7 +25,6 @@ public interface ISitePeerRpc
     void SetHandler(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> handler);
 }
 
-/// <summary>The <c>ISitePeerRpc</c> of a single-node site: every request to another node fails.</summary>
 internal sealed class SingleNodeSite(long localNodeId) : ISitePeerRpc
 {
     public ImmutableArray<long> Nodes { get; } = [localNodeId];

@@ -36,8 +36,6 @@ public interface ITableGroup : IAsyncDisposable
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<long?> GetLastQuorumContactAsync(CancellationToken cancellationToken);
 
-    /// <summary>Completes when <see cref="ITableReader.Revision"/> is at least <paramref name="revision"/>.</summary>
-    /// <exception cref="OperationCanceledException">Cancelled before the revision was reached.</exception>
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken);
 
@@ -62,13 +60,11 @@ public interface ITableGroup : IAsyncDisposable
     /// </summary>
     Task FlushIfSingleNodeAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
-    /// <summary>Makes the given node the group's Raft leader. Can be called on any node. Writes wait during the transfer.</summary>
+    /// <summary>Can be called on any node. Writes wait during the transfer.</summary>
     /// <returns>Null if the target node is now the leader; otherwise the reason for the failure.</returns>
     ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken);
 
-    /// <summary>
-    /// The Raft term as this node knows it. Unlike <see cref="Status"/>, it is cheap enough to read for every response header.
-    /// </summary>
+    /// <summary>Unlike <see cref="Status"/>, it is cheap enough to read for every response header.</summary>
     long Term { get; }
 
     /// <summary>The leader's node id, or 0 if this node knows of no leader. Cheap enough to read on every request.</summary>
@@ -100,13 +96,11 @@ public readonly record struct BarrierOutcome(GroupFailure Failure, string? Reaso
     public bool Succeeded => Failure == GroupFailure.None;
 }
 
-/// <summary>The status of a table's Raft group as this node sees it: leader, log positions and sizes.</summary>
 /// <param name="LeaderNodeId">0: no leader known.</param>
-/// <param name="FirstIndex">First entry that is still in the log.</param>
 /// <param name="FlushedIndex">Last entry whose changes are flushed to the table's files. The log may be compacted up to it.</param>
 /// <param name="LogBytes">Payload bytes of the entries in the log.</param>
 /// <param name="StoreBytes">Estimated bytes of the table's state on disk and in write buffers, changelog included.</param>
-/// <param name="OldestRevision">Oldest revision still in the changelog (the table's stored recent changes); 0 when it is empty.</param>
+/// <param name="OldestRevision">Oldest revision still in the changelog; 0 when it is empty.</param>
 /// <param name="Fault">Why the group is not working; null if it is healthy.</param>
 public sealed record GroupStatus(
     long GroupId,

@@ -11,13 +11,10 @@ public sealed class StartupStatus
     /// </summary>
     public string Status => string.Join("; ", [_getStatus(), .. _site?.UnreachableNodeDescriptions ?? []]);
 
-    /// <summary>Makes the status text also list the nodes that this node cannot reach.</summary>
-    /// <param name="site">The connections to the other nodes of the site.</param>
     public void IncludeUnreachablePeers(ISitePeerRpc site) => _site = site;
 
     public void Report(string status) => _getStatus = () => status;
 
-    /// <summary>Sets a callback that provides the status text.</summary>
     /// <param name="getStatus">Called on any thread whenever the status is read. Must be fast and must not throw.</param>
     public void Report(Func<string> getStatus) => _getStatus = getStatus;
 }

@@ -40,9 +40,7 @@ public static class TracedWrites
             return Traces.TryGetValue((table, revision), out ActivityContext trace) ? trace : null;
     }
 
-    /// <summary>Begins a span for each traced write of a batch.</summary>
     /// <param name="baseRevision">The revision before the batch.</param>
-    /// <param name="count">The number of revisions in the batch.</param>
     /// <returns>The started spans, which the caller must dispose.</returns>
     public static IReadOnlyList<Activity> StartSpans(string name, Incarnation table, long baseRevision, int count)
     {

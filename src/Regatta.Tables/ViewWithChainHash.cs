@@ -6,7 +6,6 @@ namespace Regatta.Tables;
 /// A read-only view of a table right after one Raft log entry, so that its content is the same on all nodes. Not thread-safe.
 /// </summary>
 /// <param name="View">The view of the data; disposed with this record.</param>
-/// <param name="Chain">The hash of all changes to the table up to the view's revision.</param>
 public sealed record ViewWithChainHash(ITableView View, ChainHash Chain) : IDisposable
 {
     public void Dispose() => View.Dispose();

@@ -13,7 +13,6 @@ internal sealed class CallAdmission(long maxBytesInFlight)
 
     public int WaitingCount => _waitQueue.Count;
 
-    /// <summary>Admits a call if it fits within the in-flight limit and no other call is waiting. Otherwise, queues the call.</summary>
     /// <returns>True if the call may be sent at once.</returns>
     public bool AdmitOrQueue(OutgoingCall call)
     {
@@ -34,9 +33,7 @@ internal sealed class CallAdmission(long maxBytesInFlight)
         return true;
     }
 
-    /// <summary>
-    /// Admits and returns the first waiting call if it fits within the limit, otherwise null. Call repeatedly until it returns null.
-    /// </summary>
+    /// <summary>Call repeatedly until it returns null, which means that no call waits or the first one does not fit.</summary>
     public OutgoingCall? AdmitNext()
     {
         if (_waitQueue.First?.Value is not { } call || !TryReserve(call))

@@ -9,7 +9,7 @@ namespace Regatta.Transport;
 /// </remarks>
 internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 {
-    /// <summary>The rate limit for failure log lines. Each member has its own limit, and all unknown clients share one.</summary>
+    /// <summary>Each member has its own limit, and all unknown clients share one.</summary>
     internal const int MaxLinesPerMinute = 10;
 
     /// <summary>The placeholder node id that all unknown clients share, so that they cannot grow the dictionary without bound.</summary>
@@ -31,7 +31,6 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 
     public void RecordDisconnected(long nodeId, string reason) => LogDown(nodeId, reason);
 
-    /// <summary>Logs a failed connection attempt, unless the reason is the same as last time or the rate limit is reached.</summary>
     /// <param name="nodeId">The member's node id, or null for an unknown client.</param>
     /// <param name="isOutgoing">
     /// True for an outgoing connection. Each direction is tracked separately, because both can fail at once: a member can be unreachable
@@ -99,7 +98,6 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
     [LoggerMessage(Level = LogLevel.Debug, Message = "Call {Method} of group {Group} from node {NodeId} failed")]
     private partial void LogHandlerFailed(long nodeId, PeerMethod method, long group, Exception cause);
 
-    /// <summary>The last failure reason and the log rate limit of one node, or of all unknown clients together.</summary>
     private sealed class FailureLogState
     {
         private long? _windowStartedAt;

@@ -3,7 +3,7 @@ using System.Buffers.Binary;
 
 namespace Regatta.Transport;
 
-/// <summary>The type of a frame in the protocol between nodes. The values are part of the wire format and must not change.</summary>
+/// <summary>The values are part of the wire format and must not change.</summary>
 internal enum FrameKind : byte
 {
     Hello = 1,
@@ -36,7 +36,6 @@ internal enum FrameKind : byte
 /// Layout, little-endian: [length u32][group i64][call u32][kind u8][method u8]. <c>HasMore</c> is the highest bit of the kind byte.
 /// </remarks>
 /// <param name="Length">Payload bytes in this frame.</param>
-/// <param name="Group">The id of the Raft group that the message belongs to.</param>
 /// <param name="CallId">The call id, chosen by the caller; the reply repeats it.</param>
 /// <param name="HasMore">More frames of the same message follow.</param>
 internal readonly record struct Frame(int Length, long Group, uint CallId, FrameKind Kind, bool HasMore, PeerMethod Method)

@@ -1,7 +1,5 @@
 namespace Regatta.Transport;
 
-/// <summary>A complete RPC request received from another node of the site.</summary>
-/// <param name="Group">The id of the Raft group that it is addressed to.</param>
 /// <param name="Id">The call id that the sender chose; the reply repeats it.</param>
 internal readonly record struct IncomingRequest(long Group, uint Id, PeerMethod Method, byte[] Body)
 {

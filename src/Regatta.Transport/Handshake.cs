@@ -7,7 +7,6 @@ using Regatta.Security;
 
 namespace Regatta.Transport;
 
-/// <summary>The result of the handshake on a new connection between two nodes: who the peer is and, if the handshake failed, why.</summary>
 /// <param name="NodeId">The peer's node id, or the id that it claims; null if unknown.</param>
 /// <param name="FailureReason">
 /// Why the handshake failed, worded to follow the peer's name in a log line ("is refused: ..."); null if it succeeded.
@@ -21,14 +20,11 @@ internal sealed record HandshakeOutcome(long? NodeId, string? FailureReason);
 /// </remarks>
 internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IDuplexPipe pipe)
 {
-    /// <summary>The maximum size of a handshake message, including one that carries a refusal reason.</summary>
     private const int MaxMessageBytes = 1024;
 
     /// <summary>The first byte of a TLS connection.</summary>
     private const byte TlsHandshakeByte = 0x16;
 
-    /// <summary>Performs the handshake on an outgoing connection.</summary>
-    /// <param name="expectedId">The id of the node that was dialled.</param>
     public async Task<HandshakeOutcome> DialAsync(long expectedId, CancellationToken cancellationToken)
     {
         SiteKey? key = options.GetKey();
@@ -58,8 +54,6 @@ internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<
         return new HandshakeOutcome(expectedId, null);
     }
 
-    /// <summary>Performs the handshake on an incoming connection.</summary>
-    /// <param name="remote">The peer's address.</param>
     /// <param name="certificate">
     /// The peer's certificate, already validated except for its host names. Null if the connection does not use TLS.
     /// </param>

@@ -10,8 +10,6 @@ namespace Regatta.Transport;
 /// Layout: [magic u32][version u16][length u16][site name, a zero byte, engine name: UTF-8][own id i64][expected id i64][nonce 16][has
 /// proof u8][proof 32]. Magic and version come first in all format versions.
 /// </remarks>
-/// <param name="SiteName">The name of the sender's site.</param>
-/// <param name="NodeId">The sender's node id.</param>
 /// <param name="ExpectedNodeId">The id of the node that the sender expects at the dialled address.</param>
 /// <param name="Engine">The name of the sender's Raft implementation; both nodes must use the same one.</param>
 /// <param name="HasProof">

@@ -45,9 +45,7 @@ internal interface IPeer
 /// </summary>
 internal interface IPeerHandler
 {
-    /// <summary>
-    /// Handles one request. If this throws, the calling node gets a <see cref="PeerCallException"/> with the same message.
-    /// </summary>
+    /// <summary>If this throws, the calling node gets a <see cref="PeerCallException"/> with the same message.</summary>
     /// <param name="request">The request body, in a buffer that the handler owns.</param>
     ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);

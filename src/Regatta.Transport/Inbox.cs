@@ -10,7 +10,6 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
 {
     private readonly Dictionary<long, IncomingMessage> _partialMessages = [];
 
-    /// <summary>Handles one received frame.</summary>
     /// <exception cref="MalformedFrameException">The frame is invalid, so the connection must be closed.</exception>
     public void Receive(Frame frame, ReadOnlySequence<byte> body)
     {

@@ -2,9 +2,7 @@ using System.Buffers;
 
 namespace Regatta.Transport;
 
-/// <summary>
-/// Collects the frames of a message from another node until it is complete. Not thread-safe: used by the connection's read loop.
-/// </summary>
+/// <summary>Not thread-safe: used by the connection's read loop.</summary>
 internal sealed class IncomingMessage(Frame firstFrame) : IDisposable
 {
     private readonly List<(byte[] Buffer, int Length)> _fragments = [];

@@ -12,7 +12,6 @@ namespace Regatta.Transport;
 /// </remarks>
 internal sealed class KeylessPeerCheck(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {
-    /// <summary>Checks whether to accept a peer that cannot be authenticated with the site's shared secret.</summary>
     /// <param name="nodeId">The id of the member that the peer claims to be.</param>
     /// <param name="hasCertificate">Whether the peer presented a certificate for that member's host.</param>
     /// <returns>The reason for refusing the peer, or null if it is accepted.</returns>
@@ -47,9 +46,7 @@ internal sealed class KeylessPeerCheck(PeerNetworkOptions options, IReadOnlyDict
                 + $"{string.Join(", ", addresses.Select(static address => address.ToString()))}. Make that name resolve to {source}, too.";
     }
 
-    /// <summary>
-    /// Whether two addresses are equal. All loopback addresses count as equal, because a local peer can connect from any of them.
-    /// </summary>
+    /// <summary>All loopback addresses count as equal, because a local peer can connect from any of them.</summary>
     private static bool IsSame(IPAddress left, IPAddress right) =>
         (IPAddress.IsLoopback(left) && IPAddress.IsLoopback(right)) || left.MapToIPv6().Equals(right.MapToIPv6());
 }

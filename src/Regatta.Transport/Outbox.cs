@@ -34,7 +34,6 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         }
     }
 
-    /// <summary>Returns how many calls of a Raft group are waiting because the group has too many bytes in flight.</summary>
     public int GetThrottledCallCount(long group)
     {
         lock (_gate)
@@ -65,7 +64,6 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         return call.Task;
     }
 
-    /// <summary>Returns a failed task for a call that cannot be sent because there is no usable connection.</summary>
     public static Task<ReadOnlyMemory<byte>> Unavailable(long nodeId, string reason)
     {
         TransportMetrics.PeerCallsFailed.Add(1);
@@ -73,8 +71,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>
-    /// Cancels a call. If its request was already sent, it counts against the group's in-flight limit until the reply arrives, because the
-    /// peer still processes it.
+    /// A request that was already sent counts against the group's in-flight limit until the reply arrives, because the peer still processes
+    /// it.
     /// </summary>
     public void Cancel(OutgoingCall call, CancellationToken cancellationToken)
     {
@@ -169,7 +167,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             Fail(call, new PeerCallException(Encoding.UTF8.GetString(reply)));
     }
 
-    /// <summary>Writes the next queued frame to the output. Returns false if there is nothing to write.</summary>
+    /// <summary>Returns false if there is nothing to write.</summary>
     /// <param name="ready">
     /// If there is nothing to write, set to a task that completes when a frame is queued. Awaiting it resumes the caller on the thread that
     /// queued the frame. A result of true allows the caller to write on that thread; false means that it must yield first.
@@ -240,7 +238,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         Release(call);
     }
 
-    /// <summary>Frees a call's share of the in-flight limit and queues the waiting calls that now fit. Call with the lock held.</summary>
+    /// <summary>Call with the lock held.</summary>
     private void Release(OutgoingCall call)
     {
         CallAdmission admission = GetAdmission(call.Message.Group);
@@ -248,14 +246,14 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         AdmitWaiting(admission);
     }
 
-    /// <summary>Queues the waiting calls that fit within the in-flight limit. Call with the lock held.</summary>
+    /// <summary>Call with the lock held.</summary>
     private void AdmitWaiting(CallAdmission admission)
     {
         while (admission.AdmitNext() is { } call)
             _sendQueue.Add(call.Message);
     }
 
-    /// <summary>Gets or creates a Raft group's flow-control state. Call with the lock held.</summary>
+    /// <summary>Call with the lock held.</summary>
     private CallAdmission GetAdmission(long group)
     {
         if (_admissionByGroup.TryGetValue(group, out CallAdmission? admission))
@@ -270,9 +268,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         return admission;
     }
 
-    /// <summary>
-    /// Returns the next call id, skipping any that are still in use after the counter wraps around. Call with the lock held.
-    /// </summary>
+    /// <summary>Skips ids that are still in use after the counter wraps around. Call with the lock held.</summary>
     private uint NextCallId()
     {
         while (_pendingCalls.ContainsKey(++_lastCallId))

@@ -20,12 +20,11 @@ internal sealed class OutgoingCall : TaskCompletionSource<ReadOnlyMemory<byte>>
 
     public uint Id { get; }
 
-    /// <summary>The bytes that this call counts against its Raft group's in-flight limit.</summary>
     public long FlowControlBytes { get; }
 
     public OutgoingMessage Message { get; }
 
-    /// <summary>This call's node in the flow-control wait queue. Null if the call is not waiting.</summary>
+    /// <summary>Null if the call is not waiting.</summary>
     public LinkedListNode<OutgoingCall>? WaitQueueNode { get; set; }
 
     /// <summary>Whether the whole request was handed to the connection, so that the peer might have executed it.</summary>

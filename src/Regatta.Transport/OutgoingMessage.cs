@@ -1,8 +1,6 @@
 namespace Regatta.Transport;
 
-/// <summary>
-/// A request, reply or one-way message that is queued for another node and sent frame by frame. Guarded by the lock of its <c>Outbox</c>.
-/// </summary>
+/// <summary>Guarded by the lock of its <c>Outbox</c>.</summary>
 /// <param name="call">For a request, the call that awaits the reply; otherwise null.</param>
 internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body, OutgoingCall? call)
 {
@@ -15,10 +13,9 @@ internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerM
     public OutgoingCall? Call => call;
 
     /// <summary>
-    /// Gets the message's next frame. If the message was cancelled partway, this is a final <c>Abandoned</c> frame. If it was cancelled
-    /// before its first frame, nothing is sent.
+    /// If the message was cancelled partway, this is a final <c>Abandoned</c> frame. If it was cancelled before its first frame, nothing is
+    /// sent.
     /// </summary>
-    /// <returns>Whether there is a frame to write.</returns>
     public bool TryGetNextFrame(int maxFrameBytes, out Frame frame, out ReadOnlyMemory<byte> fragment)
     {
         if (_isAbandoned)

@@ -13,7 +13,6 @@ internal static class PeerAddress
         return IPAddress.TryParse(host, out IPAddress? ip) ? new IPEndPoint(ip, port) : new DnsEndPoint(host, port);
     }
 
-    /// <summary>Parses an address to listen on.</summary>
     /// <exception cref="ArgumentException">The address is malformed, or its host is neither an IP address nor localhost.</exception>
     public static IPEndPoint ParseForListen(string address)
     {

@@ -112,8 +112,7 @@ internal sealed class PeerConnection : IDisposable
     }
 
     /// <summary>
-    /// The write loop. It runs on the thread pool, except that when <see cref="Outbox.Post"/> wakes it, the first flush runs on the posting
-    /// thread.
+    /// Runs on the thread pool, except that when <see cref="Outbox.Post"/> wakes it, the first flush runs on the posting thread.
     /// </summary>
     private async Task<string> WriteLoopAsync()
     {

@@ -4,19 +4,15 @@ using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 
 namespace Regatta.Transport;
 
-/// <summary>Accepts TCP connections from the other nodes of the site.</summary>
 /// <param name="serve">Serves a connection until it ends.</param>
 internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> serve, ConnectionLog log, TimeProvider time)
 {
-    /// <summary>
-    /// The maximum number of open incoming connections, which is far more than a site needs. Stalled handshakes time out, so they do not
-    /// count against the limit for long.
-    /// </summary>
+    /// <summary>Far more than a site needs. Stalled handshakes time out, so they do not count against the limit for long.</summary>
     private const int MaxConnections = 256;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>The listening address. If port 0 was requested, <c>Start</c> replaces it with the assigned port.</summary>
+    /// <summary>If port 0 was requested, <c>Start</c> replaces it with the assigned port.</summary>
     public IPEndPoint Address { get; private set; } = address;
 
     /// <summary>Completes when the listener has stopped and all its connections have ended.</summary>

@@ -14,7 +14,6 @@ internal sealed class PeerNetwork : IAsyncDisposable
 {
     private readonly ConcurrentDictionary<long, PeerLink> _links = new();
 
-    /// <summary>The current HOST:PORT of every node, by id. Initialized from <see cref="PeerNetworkOptions.Members"/>.</summary>
     private readonly ConcurrentDictionary<long, string> _memberAddresses;
     private readonly Dictionary<long, (CancellationTokenSource Cancellation, Task Loop)> _dialers = [];
     private readonly ActiveCallTracker _incomingCalls = new();
@@ -56,9 +55,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// </summary>
     public event Action<PeerLink>? ConnectionChanged;
 
-    /// <summary>
-    /// The address that this node listens on. If port 0 was requested, <c>StartAsync</c> replaces it with the assigned port.
-    /// </summary>
+    /// <summary>If port 0 was requested, <c>StartAsync</c> replaces it with the assigned port.</summary>
     public IPEndPoint LocalEndPoint => _listener.Address;
 
     public IEnumerable<PeerLink> Peers => _links.Values;
@@ -66,10 +63,9 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// <summary>HOST:PORT of every node, this one included.</summary>
     public IReadOnlyDictionary<long, string> Members => _memberAddresses;
 
-    /// <summary>The link to another node. For a node that is not a member, returns a link that never connects.</summary>
+    /// <summary>For a node that is not a member, returns a link that never connects.</summary>
     public PeerLink this[long nodeId] => _links.TryGetValue(nodeId, out PeerLink? link) ? link : NewLink(nodeId);
 
-    /// <summary>A description of each disconnected peer, with its id, its address and the reason why it is not connected.</summary>
     public ImmutableArray<string> UnreachableNodeDescriptions =>
     [
         .. _links.Values.Where(link => !link.IsConnected).OrderBy(link => link.NodeId).Select(
@@ -103,7 +99,6 @@ internal sealed class PeerNetwork : IAsyncDisposable
         }
     }
 
-    /// <summary>Updates the members and their addresses, and closes the connections to removed members.</summary>
     /// <param name="members">HOST:PORT of every node, this one included.</param>
     public async Task SetMembersAsync(IReadOnlyDictionary<long, string> members)
     {

@@ -12,7 +12,6 @@ internal sealed class PeerSessionRunner(
     private readonly KeylessPeerCheck _keylessCheck = new(options, links);
     private readonly PendingHandshakes _handshakes = new(options.MaxPendingHandshakes);
 
-    /// <summary>Performs the handshake on a socket, then serves the connection until it closes.</summary>
     /// <param name="dialledId">The id of the node that was dialled, or null for an incoming connection.</param>
     /// <param name="host">The host name that the peer's certificate must match, or null for an incoming connection.</param>
     /// <returns>Whether the handshake succeeded.</returns>

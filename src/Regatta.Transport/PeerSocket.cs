@@ -25,7 +25,7 @@ internal sealed class PeerSocket : IDuplexPipe, IDisposable
 
     public EndPoint? RemoteEndPoint { get; }
 
-    /// <summary>The connection's stream. To use TLS, replace it before <see cref="Input"/> or <see cref="Output"/> is first used.</summary>
+    /// <summary>To use TLS, replace it before <see cref="Input"/> or <see cref="Output"/> is first used.</summary>
     public Stream Stream { get; set; }
 
     public PipeReader Input => field ??= PipeReader.Create(Stream, new StreamPipeReaderOptions(bufferSize: BufferBytes));

@@ -25,8 +25,6 @@ internal sealed class PeerTls : IAsyncDisposable
     public X509Certificate2 RemoteCertificate => (X509Certificate2)_stream.RemoteCertificate!;
 
     /// <summary>Performs the TLS handshake, and checks that the peer's certificate belongs to this site.</summary>
-    /// <param name="certificates">This node's certificate and trusted CAs.</param>
-    /// <param name="site">The name of this node's site.</param>
     /// <param name="targetHost">The host name that the peer's certificate must match, or null for an incoming connection.</param>
     /// <exception cref="AuthenticationException">Either side rejected the other's certificate, or the peer does not use TLS.</exception>
     public static async Task<PeerTls> StartAsync(

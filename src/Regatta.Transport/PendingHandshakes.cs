@@ -9,7 +9,6 @@ internal sealed class PendingHandshakes(int maxCount)
     private readonly Lock _gate = new();
     private readonly LinkedList<CancellationTokenSource> _pending = new();
 
-    /// <summary>Registers a new handshake, and aborts the oldest one if the limit is reached.</summary>
     /// <param name="cancellation">
     /// The source to cancel if the new handshake must be aborted later. Do not dispose it before calling <see cref="Leave"/>.
     /// </param>

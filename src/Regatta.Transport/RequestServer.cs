@@ -6,7 +6,6 @@ namespace Regatta.Transport;
 /// Serves the requests that another node sends over one connection: passes them to the <c>IPeerHandler</c> and queues the replies. Only the
 /// connection's read loop may call <c>CheckPendingBytesLimit</c> and <c>Add</c>.
 /// </summary>
-/// <param name="closing">Cancelled when the connection is closed.</param>
 internal sealed class RequestServer(
     long peerId, PeerNetworkOptions options, IPeerHandler handler, Outbox outbox, ActiveCallTracker incomingCalls, ConnectionLog log,
     CancellationToken closing)
@@ -17,13 +16,11 @@ internal sealed class RequestServer(
     private readonly Dictionary<long, GroupRequestQueue> _queuesByGroup = [];
 
     /// <summary>
-    /// The maximum total size of one Raft group's unanswered requests. It is twice what this node would send itself, because the peer can
-    /// have a different limit while a configuration change is rolled out.
+    /// Twice what this node would send itself, because the peer can have a different limit during a configuration change.
     /// </summary>
     private readonly long _maxPendingBytesPerGroup =
         2 * PeerNetworkOptions.GetFlowControlBytes(Math.Max(options.MaxGroupBytesInFlight, options.MaxMessageBytes));
 
-    /// <summary>Checks that an incoming request fits within its group's limit on unanswered requests.</summary>
     /// <param name="length">The number of bytes of the request received so far.</param>
     /// <exception cref="MalformedFrameException">The other side exceeds the limit.</exception>
     public void CheckPendingBytesLimit(long group, int length)
@@ -54,9 +51,7 @@ internal sealed class RequestServer(
         return group = new GroupRequestQueue(request => _ = ServeAsync(group!, request));
     }
 
-    /// <summary>
-    /// Handles one request and queues its reply. The task is not awaited; shutdown waits for it through <see cref="ActiveCallTracker"/>.
-    /// </summary>
+    /// <summary>The task is not awaited; shutdown waits for it through <see cref="ActiveCallTracker"/>.</summary>
     private async Task ServeAsync(GroupRequestQueue group, IncomingRequest request)
     {
         (FrameKind kind, ReadOnlyMemory<byte> reply) = (FrameKind.Failure, default);

@@ -38,7 +38,6 @@ internal sealed class RoundRobinQueue(int maxFrameBytes)
             _readyGroups.Enqueue((message.Group, messages));
     }
 
-    /// <summary>Writes the next frame.</summary>
     /// <param name="dequeued">
     /// The message that this call removed from the queue, or null. A message is removed after its last frame, or if it was cancelled before
     /// sending began.

@@ -32,7 +32,6 @@ internal sealed class SiteKey
 
     private SiteKey(byte[] key) => _key = key;
 
-    /// <summary>Derives the site's shared secret.</summary>
     /// <param name="founders">
     /// The data directory ids of the site's initial nodes. Only the first is used: that of the node that created the site.
     /// </param>
@@ -45,7 +44,6 @@ internal sealed class SiteKey
         return new SiteKey(SHA256.HashData(keyMaterial));
     }
 
-    /// <summary>Computes the HMAC with which this node proves that it knows the key.</summary>
     /// <param name="transcript">The handshake messages exchanged so far.</param>
     public byte[] ComputeProof(ProofPurpose purpose, ReadOnlySpan<byte> transcript) =>
         HMACSHA256.HashData(_key, (byte[])[(byte)purpose, .. transcript]);

@@ -40,7 +40,7 @@ public sealed class TransferWindow(TimeProvider time)
     /// <summary>The size that the next chunk should have. Several fit in the window, so that the link stays busy.</summary>
     public int ChunkBytes => Math.Clamp(Bytes / 4, MinChunkBytes, MaxChunkBytes);
 
-    /// <summary>Whether another chunk may be sent. Always true if nothing is in flight.</summary>
+    /// <summary>Always true if nothing is in flight.</summary>
     public bool CanSend => Volatile.Read(ref _bytesInFlight) < Bytes;
 
     /// <summary>
@@ -49,7 +49,7 @@ public sealed class TransferWindow(TimeProvider time)
     private TimeSpan TargetDelay =>
         TimeSpan.FromSeconds(Math.Max(_minRoundTrip.TotalSeconds + 0.5, Math.Min(5 * _minRoundTrip.TotalSeconds, 1)));
 
-    /// <summary>Records that a chunk is being sent or requested. Pass the result to <see cref="RecordDelivery"/>.</summary>
+    /// <summary>Pass the result to <see cref="RecordDelivery"/>.</summary>
     public SentChunk RecordSend(int bytes) => new(bytes, Interlocked.Add(ref _bytesInFlight, bytes), time.GetTimestamp());
 
     /// <summary>Records that a chunk has arrived, and resizes the window by at most the chunk's size.</summary>
@@ -78,5 +78,4 @@ public sealed class TransferWindow(TimeProvider time)
 
 /// <summary>A chunk of a transfer that has not arrived yet.</summary>
 /// <param name="InFlight">The bytes that were in flight when it was sent, including its own.</param>
-/// <param name="SentAt">The timestamp at which it was sent.</param>
 public readonly record struct SentChunk(int Bytes, long InFlight, long SentAt);

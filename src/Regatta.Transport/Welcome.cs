@@ -12,8 +12,6 @@ internal static class Welcome
     private const int NonceBytes = 16;
     private const int Bytes = NonceBytes + 1 + SiteKey.ProofBytes;
 
-    /// <summary>Encodes a welcome message with a new random nonce.</summary>
-    /// <param name="hello">The encoded hello message to answer.</param>
     /// <param name="key">The site's shared secret, or null if this node has an empty disk and so does not know it.</param>
     public static byte[] Encode(ReadOnlySpan<byte> hello, SiteKey? key)
     {
@@ -26,7 +24,6 @@ internal static class Welcome
         return bytes;
     }
 
-    /// <summary>Validates a welcome message.</summary>
     /// <param name="key">The site's shared secret. If null (this node's disk is empty), the peer's HMAC is not checked.</param>
     /// <returns>
     /// Null if the message is valid. Otherwise, an error phrase for the log, such as "does not know the key of this site".

@@ -35,7 +35,7 @@ internal static class EtcdRequestValidator
 
     public static ServerError? Check(DeleteRangeRequest request) => request.Key.IsEmpty ? KeyIsEmpty : null;
 
-    /// <summary>Validates a transaction. Returns the first error, or null if the transaction is valid.</summary>
+    /// <summary>Returns the first error, or null if the transaction is valid.</summary>
     /// <param name="maxOperations">
     /// The maximum length of each of the compare, success and failure lists. A nested transaction's limit is its parent's limit minus the
     /// length of the parent's longest list.

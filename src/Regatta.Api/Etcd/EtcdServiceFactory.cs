@@ -18,7 +18,6 @@ using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 
 namespace Regatta.Api.Etcd;
 
-/// <summary>Creates the etcd-compatible gRPC services: one set for each table that is exposed on an etcd port.</summary>
 internal sealed class EtcdServiceFactory(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, LockAndElectionQueue queue, WatchHub watches,
     TableMaintenance maintenance, BackupStreamer copies, NodeAdminClient nodes, LocalRaftTerms terms, HealthService health,

@@ -31,10 +31,7 @@ internal sealed class EtcdWatchService(
     }
 }
 
-/// <summary>
-/// Adapts one etcd Watch stream to the server's <c>WatchHub</c>: converts requests to watch commands, and events to etcd's responses. One
-/// thread receives while another sends.
-/// </summary>
+/// <summary>One thread receives while another sends.</summary>
 internal sealed class EtcdWatchStreamAdapter(
     EtcdTableIdentity table, WatchHub watches, IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> responses)
     : IWatchConnection, IDisposable
@@ -67,7 +64,7 @@ internal sealed class EtcdWatchStreamAdapter(
     private long _lastHubId;
     private long _nextWatchId;
 
-    // The total of the watches' Reserved.
+    // The total of the watches' ReservedBytes.
     private long _reservedBytes;
 
     private SemaphoreSlim WriteLock { get; } = new(1);
@@ -134,7 +131,6 @@ internal sealed class EtcdWatchStreamAdapter(
         watch.ReservedBytes = bytes;
     }
 
-    /// <summary>Validates a request to create a watch, and registers the watch with this stream.</summary>
     /// <param name="refusal">The responses to send if the watch is rejected; otherwise empty.</param>
     /// <returns>The command that starts the watch, or null if the watch is rejected.</returns>
     private WatchCommand.Create? CreateWatch(WatchCreateRequest request, out WatchResponse[] refusal)
@@ -285,7 +281,6 @@ internal sealed class EtcdWatchStreamAdapter(
         }
     }
 
-    /// <summary>One open watch of the stream: the client's id and options, and the events buffered for its next response.</summary>
     /// <param name="compactRevision">The table's compaction revision at the time the watch was created.</param>
     private sealed class WatchState(long id, WatchCreateRequest request, long compactRevision)
     {
@@ -320,7 +315,6 @@ internal sealed class EtcdWatchStreamAdapter(
         public bool CanSendEventsUnchanged =>
             ReservedBytes == 0 && _bufferedEvents.Count == 0 && _wantsPuts && _wantsDeletes && !WantsFragments;
 
-        /// <summary>Buffers the events that pass the watch's filters.</summary>
         /// <returns>False if the buffer now exceeds the size limit.</returns>
         public bool TryBufferEvents(ImmutableArray<WatchEvent> events, long maxBytes)
         {

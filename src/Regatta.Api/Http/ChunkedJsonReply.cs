@@ -62,7 +62,6 @@ internal sealed class ChunkedJsonReply : NonSeekableStream
             : WriteAsync(http, [], [], http.RequestAborted);
     }
 
-    /// <summary>Sends the reply as one part of a streamed response.</summary>
     public Task SendStreamPartAsync(HttpContext http, string contentType, byte[] prefix, byte[] suffix, CancellationToken cancellationToken)
     {
         if (!http.Response.HasStarted)

@@ -29,7 +29,6 @@ internal sealed class EtcdHttpApi(
         ["etcdcluster"] = Version.Parse(EtcdResponseMapper.ReportedEtcdVersion).ToString(fieldCount: 2) + ".0",
     });
 
-    /// <summary>Creates the HTTP handler for the etcd port of one table.</summary>
     /// <param name="addServices">Adds the gRPC services that the gateway calls.</param>
     public RequestDelegate CreateHandler(string table, PortCallPolicy port, Action<IGrpcServiceRegistry> addServices)
     {

@@ -26,7 +26,6 @@ internal sealed class GrpcJsonGateway(
     PortCallPolicy port, IJsonGatewayProtocol protocol, Authorizer access, bool requiresAuth, long maxRequestBytes, TimeProvider time)
     : ServiceBinderBase, IGrpcServiceRegistry
 {
-    /// <summary>The maximum number of requests in the body of one streaming call.</summary>
     private const int MaxRequestsPerStream = 10_000;
 
     /// <summary>The parser quotes its input in errors. They are cut to this length.</summary>
@@ -153,7 +152,7 @@ internal sealed class GrpcJsonGateway(
             throw error.ToRpcException();
     }
 
-    /// <summary>Parses a JSON request into a protobuf message. Empty input is treated as <c>{}</c>.</summary>
+    /// <summary>Empty input is treated as <c>{}</c>.</summary>
     /// <exception cref="RpcException">
     /// INVALID_ARGUMENT if the JSON is not a valid message of this type. RESOURCE_EXHAUSTED if the message is too large.
     /// </exception>
@@ -178,7 +177,6 @@ internal sealed class GrpcJsonGateway(
         }
     }
 
-    /// <summary>Presents requests that were already received in full as a gRPC request stream.</summary>
     private sealed class BufferedRequestStream<T>(T[] requests) : IAsyncStreamReader<T>
     {
         private int _nextIndex;
@@ -188,7 +186,7 @@ internal sealed class GrpcJsonGateway(
         public Task<bool> MoveNext(CancellationToken cancellationToken) => Task.FromResult(++_nextIndex <= requests.Length);
     }
 
-    /// <summary>Presents the response's body as a gRPC reply stream. Used by one thread at a time.</summary>
+    /// <summary>Used by one thread at a time.</summary>
     private sealed class ReplyStream<T>(HttpContext http, IJsonGatewayProtocol protocol) : IServerStreamWriter<T>
     {
         public WriteOptions? WriteOptions { get; set; }

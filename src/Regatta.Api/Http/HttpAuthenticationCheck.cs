@@ -3,7 +3,6 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Http;
 
-/// <summary>The authentication check that all HTTP APIs at rest.address share.</summary>
 internal static class HttpAuthenticationCheck
 {
     private static readonly ServerError TokenRequired = new(

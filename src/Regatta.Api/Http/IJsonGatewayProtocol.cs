@@ -12,10 +12,9 @@ internal interface IJsonGatewayProtocol
 {
     JsonParser Parser { get; }
 
-    /// <summary>A valid method path that error messages show as an example.</summary>
     string ExamplePath { get; }
 
-    /// <summary>Returns the URL paths of a gRPC method. Empty if this protocol does not expose the method.</summary>
+    /// <summary>Empty if this protocol does not expose the method.</summary>
     IEnumerable<string> PathsOf(IMethod method);
 
     /// <summary>
@@ -34,7 +33,6 @@ internal interface IJsonGatewayProtocol
 
     Task SendStreamReplyAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken);
 
-    /// <summary>Ends a stream.</summary>
     /// <param name="error">Null if the call succeeded.</param>
     Task EndStreamAsync(HttpContext http, RpcException? error, Metadata trailers);
 }

@@ -4,9 +4,6 @@ using Regatta.Api.Transport;
 
 namespace Regatta.Api.Http;
 
-/// <summary>
-/// Adapts an HTTP request of the <see cref="GrpcJsonGateway"/> to a gRPC call context, so that the gRPC services can handle it.
-/// </summary>
 internal sealed class JsonCallContext(HttpContext http, string method, DateTimeOffset now)
     : HttpCallContext(http, method, DeadlineOf(http, now))
 {

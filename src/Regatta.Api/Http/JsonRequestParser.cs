@@ -19,7 +19,7 @@ internal sealed class JsonRequestParser(JsonParser parser, IParseMemoryBudget bu
 
     private long _estimatedMemoryBytes;
 
-    /// <summary>Parses the next request. Empty input is treated as <c>{}</c>.</summary>
+    /// <summary>Empty input is treated as <c>{}</c>.</summary>
     public IMessage Parse(ReadOnlyMemory<byte> json, MessageDescriptor type)
     {
         if (json.IsEmpty)

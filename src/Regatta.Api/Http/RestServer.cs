@@ -29,9 +29,6 @@ internal sealed record RestHandlers(
         http.Features.Get<ClientConnection>()!.GetCertificateCaller(http.Connection.ClientCertificate));
 }
 
-/// <summary>
-/// Builds the HTTP/1.1 server for operators and their tools: health checks and metrics as plain text, the web console, and the JSON API.
-/// </summary>
 internal static class RestServer
 {
     public static readonly ServerError NodeStartingError = new(
@@ -42,7 +39,6 @@ internal static class RestServer
     /// <param name="tls">Null if the port does not use TLS.</param>
     /// <param name="handlers">Returns the request handlers, or null while the node is starting.</param>
     /// <param name="startupStatus">Returns the reason that /readyz reports while the node is starting.</param>
-    /// <param name="mapExtraRoutes">Adds further routes.</param>
     public static WebServer Build(
         ListenAddress address, TlsPort? tls, HostHeaderAllowlist hosts, TimeSpan readTimeout, Func<RestHandlers?> handlers,
         Func<string> startupStatus, Action<WebApplication> mapExtraRoutes, ClientConnections connections, ILoggerFactory loggers)

@@ -52,8 +52,7 @@ internal static class EtcdErrors
     }.ToFrozenDictionary();
 
     /// <summary>
-    /// Converts an error to the cancel_reason of a watch response. Authentication and permission errors are formatted the way Go prints a
-    /// gRPC status, because etcd's clients expect exactly that text.
+    /// Authentication and permission errors are formatted the way Go prints a gRPC status, because etcd's clients expect exactly that text.
     /// </summary>
     public static string CancelReasonOf(ServerError error) =>
         error.GeneralKind is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status

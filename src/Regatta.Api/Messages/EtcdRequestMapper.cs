@@ -14,8 +14,7 @@ using WireTarget = Regatta.Protocol.Etcd.Compare.Types.CompareTarget;
 namespace Regatta.Api.Messages;
 
 /// <summary>
-/// Converts validated requests of etcd's API to the server's commands (writes) and queries (reads), and converts these back to requests
-/// when they are forwarded to the leader site. Keys and values are not copied. No side effects.
+/// Expects validated requests. The reverse mappings serve calls forwarded to the leader site. Keys and values are not copied.
 /// </summary>
 internal static class EtcdRequestMapper
 {

@@ -6,10 +6,7 @@ using Regatta.Server;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>
-/// Converts the server's results to the replies of etcd's API. For calls forwarded to the leader site, also converts its replies back to
-/// results. Keys and values are not copied.
-/// </summary>
+/// <summary>The reverse mappings serve calls forwarded to the leader site. Keys and values are not copied.</summary>
 internal static class EtcdResponseMapper
 {
     /// <summary>The etcd version that this API reports. Clients such as Kubernetes use it to decide which features to enable.</summary>

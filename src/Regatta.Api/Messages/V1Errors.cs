@@ -7,7 +7,6 @@ using Regatta.Server;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>Maps server errors to gRPC statuses and details for the native API (regatta.v1), and back.</summary>
 internal static class V1Errors
 {
     private static readonly Dictionary<string, ErrorKind> KindsByReason = Enum.GetValues<ErrorKind>().ToDictionary(ReasonOf);
@@ -21,9 +20,7 @@ internal static class V1Errors
 
     public static RpcException ToRpcException(this ServerError error) => new(StatusOf(error), [DetailsOf(error)]);
 
-    /// <summary>
-    /// Converts a failed call to a server error. If the error details have no known reason, the status code determines the kind.
-    /// </summary>
+    /// <summary>If the error details have no known reason, the status code determines the kind.</summary>
     public static ServerError FromRpcException(RpcException e)
     {
         Google.Rpc.ErrorInfo info = ErrorDetails.Of(e);
@@ -45,7 +42,6 @@ internal static class V1Errors
         };
     }
 
-    /// <summary>Converts a numeric error kind to an <c>ErrorKind</c>.</summary>
     /// <param name="kind">The number to convert. If it is 0 or unknown, the kind is derived from the gRPC status code.</param>
     public static ErrorKind KindOf(int kind, int code) =>
         Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;

@@ -14,9 +14,8 @@ using WireTarget = Regatta.Protocol.Mvcc.Compare.Types.CompareTarget;
 namespace Regatta.Api.Messages;
 
 /// <summary>
-/// Converts requests of the native API (regatta.v1) to the server's commands (writes) and queries (reads), and converts these back to
-/// requests when they are forwarded to the leader site. Rejects requests that cannot be converted. Keys and values are not copied. No side
-/// effects.
+/// Rejects requests that cannot be converted. The reverse mappings serve calls forwarded to the leader site. Keys and values are not
+/// copied.
 /// </summary>
 internal static class V1RequestMapper
 {

@@ -10,10 +10,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Messages;
 
-/// <summary>
-/// Converts the server's results to the replies of the native API (regatta.v1). For calls forwarded to the leader site, also converts its
-/// replies back to results. Keys and values are not copied. No side effects.
-/// </summary>
+/// <summary>The reverse mappings serve calls forwarded to the leader site. Keys and values are not copied.</summary>
 internal static class V1ResponseMapper
 {
     public static ResponseHeader ToResponseHeader(in ReplyHeader header) => new()

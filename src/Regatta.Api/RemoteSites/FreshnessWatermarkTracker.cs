@@ -4,10 +4,7 @@ using Regatta.Protocol.Replication;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>
-/// Tracks each table's freshness watermark: a revision that includes all writes committed before a known time. The replication stream sends
-/// only deltas, which this class accumulates. Not thread-safe.
-/// </summary>
+/// <summary>Accumulates the watermark deltas that the replication stream sends. Not thread-safe.</summary>
 internal sealed class FreshnessWatermarkTracker
 {
     private readonly Dictionary<ulong, TableWatermark> _tableWatermarks = [];

@@ -14,7 +14,6 @@ internal sealed partial class GrpcRemoteSites
 {
     public IGoRegattaClient GoNode => new GoRegattaNodeClient(this, endpoints.Current, time);
 
-    /// <summary>A client that sends all its calls to the same Go Regatta node.</summary>
     private sealed class GoRegattaNodeClient(GrpcRemoteSites sites, ChannelRoute route, TimeProvider time) : IGoRegattaClient
     {
         /// <summary>

@@ -22,7 +22,6 @@ namespace Regatta.Api.RemoteSites;
 /// </summary>
 /// <param name="endpoints">The gRPC channels to the nodes of the upstream.</param>
 /// <param name="leaderSite">The gRPC channels to the nodes of the leader site.</param>
-/// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
 /// <param name="isLocalSite">Whether an address belongs to a node of this site. Gossip and votes also go to those.</param>
 internal sealed partial class GrpcRemoteSites(
     ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time,

@@ -56,7 +56,6 @@ internal sealed class LeaderSiteCallRouter(
         leadership?.ReachabilityCheckRequested.Raise();
     }
 
-    /// <summary>Records that the route's node is unreachable or not serving, and moves on to the next route.</summary>
     /// <returns>True if there is another route to try.</returns>
     public bool FailOver(ChannelRoute route, RpcException failure)
     {

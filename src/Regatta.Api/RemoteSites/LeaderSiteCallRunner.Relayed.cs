@@ -10,7 +10,6 @@ namespace Regatta.Api.RemoteSites;
 // The part that runs at a relay site: forwards other sites' calls to the leader site, and returns its replies.
 internal sealed partial class LeaderSiteCallRunner
 {
-    /// <summary>Relays another site's call to the leader site, and passes the replies back.</summary>
     /// <param name="send">Sends a reply to the caller. A unary call is treated as a stream with one reply.</param>
     /// <exception cref="ServerException">The leader site returned an error or did not answer.</exception>
     public async Task RelayAsync<TRequest, TReply>(
@@ -60,8 +59,7 @@ internal sealed partial class LeaderSiteCallRunner
     }
 
     /// <summary>
-    /// Converts the failure of a relayed call to an error for the caller. Never returns UNAVAILABLE for a write that might have been
-    /// applied, because that status promises that the write had no effect.
+    /// Never returns UNAVAILABLE for a write that might have been applied, because that status promises that the write had no effect.
     /// </summary>
     private static ServerException ToRelayError(RpcException e, ChannelRoute route, bool canRetry)
     {

@@ -22,7 +22,7 @@ namespace Regatta.Api.RemoteSites;
 /// </remarks>
 internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLeadership leadership, TimeProvider time)
 {
-    /// <summary>Forwards a write to the leader site. Never retries a write that might have been applied.</summary>
+    /// <summary>Never retries a write that might have been applied.</summary>
     /// <exception cref="ServerException">The call failed. The error says whether the write might have been applied anyway.</exception>
     public async Task<TReply> WriteAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
@@ -48,7 +48,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
         }
     }
 
-    /// <summary>Forwards a read to the leader site. If a node is unavailable, retries on another.</summary>
+    /// <summary>If a node is unavailable, retries on another.</summary>
     /// <param name="hedge">
     /// True to also send the call to a second node if the first is slow; see <see cref="HedgeAsync"/>. Use this for cheap, urgent calls.
     /// </param>
@@ -82,8 +82,7 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
     }
 
     /// <summary>
-    /// Forwards a streaming read. Fails over to another node only before the first reply, because the other node's stream could be at a
-    /// different revision.
+    /// Fails over to another node only before the first reply, because the other node's stream could be at a different revision.
     /// </summary>
     /// <returns>The gRPC trailers that the leader site sent.</returns>
     public async Task<Metadata> StreamAsync<TReply>(
@@ -183,7 +182,6 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
                 ErrorKind.Unavailable, $"{LeaderSiteChannelFactory.DescribeFailure(e, route.Address)}; {RaftErrors.LocalReadsHint}")
             : ToClientError(e, route, call);
 
-    /// <summary>Converts an error from the leader site to the error that the client receives.</summary>
     private static ServerException ToClientError(RpcException e, ChannelRoute route, ForwardedCall call)
     {
         ServerError error = V1Errors.FromRemoteRpcException(e);
@@ -210,7 +208,6 @@ internal sealed partial class LeaderSiteCallRunner(SiteChannels channels, SiteLe
         return new ServerException(error with { Message = "leader error: " + error.Message }, WriteOutcomes.Of(e));
     }
 
-    /// <summary>Fails over to the next route if the error shows that the node is unavailable.</summary>
     /// <returns>True if the node is unavailable and there is another route to try.</returns>
     private static bool TryFailOver(RpcException e, ChannelRoute route, LeaderSiteCallRouter attempts)
     {

@@ -9,18 +9,12 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>
-/// Opens the gRPC channels from a follower site to the nodes of the leader site, and describes their failures for operators.
-/// </summary>
 internal static class LeaderSiteChannelFactory
 {
-    /// <param name="addresses">The URLs of the nodes; see <see cref="ChannelSet"/>.</param>
-    /// <param name="maxReceiveBytes">The largest message that is accepted.</param>
     /// <param name="firstIndex">Index of the first endpoint to use. The nodes of a site should use different ones.</param>
     /// <param name="slowPings">
     /// True to send keepalive pings less often. Go Regatta closes connections that ping more than once every 30 seconds.
     /// </param>
-    /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
     /// <param name="connectSeconds">
     /// The connect timeout. A short one detects an unresponsive node sooner, but makes high-latency links unusable.
     /// </param>
@@ -48,7 +42,6 @@ internal static class LeaderSiteChannelFactory
                 },
                 firstIndex);
 
-    /// <summary>Wraps the gRPC error of a replication request in the exception type that the replication loop handles.</summary>
     public static LeaderSiteException ToException(RpcException e, Uri address, bool isSwitch = false) =>
         new(GetFailureKind(e), DescribeFailure(e, address), e) { IsConnectionFailure = BrokenCall.Broke(e), IsNodeSwitch = isSwitch };
 

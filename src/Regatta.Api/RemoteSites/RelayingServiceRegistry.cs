@@ -49,7 +49,6 @@ internal sealed class RelayingServiceRegistry(
         }
     }
 
-    /// <summary>Registers each method with a handler that first checks whether the call must be relayed to the leader site.</summary>
     private sealed class RelayingBinder(
         ServiceBinderBase inner, CallRelayPolicy relayed, LeaderSiteCallRunner leaderSite, ReplyMemoryReserver reservations)
         : ServiceBinderBase
@@ -97,7 +96,6 @@ internal sealed class RelayingServiceRegistry(
             await leaderSite.RelayAsync(method, request, relay, context, send);
         }
 
-        /// <summary>Decides whether to forward the call to the leader site.</summary>
         /// <returns>The call's parsed relay headers if it must be forwarded, or null if this node should answer it.</returns>
         private CallRelayOptions? GetRelayOptions(IMethod method, ServerCallContext context)
         {

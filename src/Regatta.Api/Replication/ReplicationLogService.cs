@@ -7,7 +7,6 @@ using Regatta.Server.Sites.Feed;
 
 namespace Regatta.Api.Replication;
 
-/// <summary>Implements the gRPC service replication.v1.Log, which streams the changes of tables to follower sites.</summary>
 internal sealed class ReplicationLogService(ReplicationSource feeds, FollowerStreamServer followers, StreamShutdownCanceller streams)
     : Log.LogBase
 {

@@ -5,10 +5,6 @@ using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.Replication;
 
-/// <summary>
-/// Implements the gRPC service replication.v1.Metadata, the control calls between sites: list of tables, staleness probes, gossip, status
-/// reports and handover of the leader site's role.
-/// </summary>
 internal sealed class ReplicationMetadataService(SiteRequestHandler requests) : Protocol.Replication.Metadata.MetadataBase
 {
     public override Task<MetadataResponse> Get(MetadataRequest request, ServerCallContext context) =>

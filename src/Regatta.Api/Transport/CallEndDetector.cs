@@ -16,7 +16,6 @@ internal static class CallEndDetector
         || context.Status.StatusCode == StatusCode.DeadlineExceeded
         || HttpCallContext.GetHttpContextOf(context).RequestAborted.IsCancellationRequested;
 
-    /// <summary>Sends the response's headers.</summary>
     /// <exception cref="OperationCanceledException">The call has ended.</exception>
     public static async Task WriteHeadersAsync(ServerCallContext context, Metadata headers)
     {

@@ -10,7 +10,6 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Encodes and parses the gRPC headers of calls that a follower site forwards to the leader site.</summary>
 internal static class CallHeaders
 {
     /// <summary>A client header that allows a read to be forwarded to the leader site if this site's data is too stale.</summary>
@@ -51,7 +50,7 @@ internal static class CallHeaders
     private const string RelayHeader = "regatta-relay";
     private const string IdempotentRelayKind = "repeatable";
 
-    // The sites that a relayed call has passed through, one per line, in the same format as the OriginalCallerHeader header.
+    // The sites that a relayed call has passed through, one per line, in the same format as OriginalCallerHeader.
     private const string RelayPathHeader = "regatta-sites-bin";
     private const int MaxRelayPathChars = 2048;
 
@@ -87,7 +86,7 @@ internal static class CallHeaders
         var text => text.Split('\n').SkipLast(1).Select(ParseCaller),
     };
 
-    /// <summary>Parses the relay header. Null if there is none, which means that the call is addressed to this site.</summary>
+    /// <summary>Null if there is no relay header, which means that the call is addressed to this site.</summary>
     public static CallRelayOptions? ReadRelayOptions(IHeaderDictionary headers)
     {
         if (!headers.TryGetValue(RelayHeader, out StringValues values))

@@ -70,12 +70,11 @@ internal sealed class CallMemoryTracker(ClientConnection connection, HttpContext
 
     public static CallMemoryTracker Of(HttpContext context) => (CallMemoryTracker)context.Features[typeof(IRequestBodyPipeFeature)]!;
 
-    /// <summary>Wraps a request handler so that the memory of its calls is tracked and limited.</summary>
     /// <param name="refuse">Sends the error response when there is no memory for a call.</param>
     public static RequestDelegate WithTracking(PortCallPolicy? port, RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) =>
         context => TrackAsync(port, context, call, static (http, serve) => serve(http), refuse);
 
-    /// <summary>Runs one call and tracks its memory. Refuses the call if there is no memory for it.</summary>
+    /// <summary>Refuses the call if there is no memory for it.</summary>
     public static Task TrackAsync<TState>(
         PortCallPolicy? port, HttpContext context, TState state, Func<HttpContext, TState, Task> call,
         Func<HttpContext, RpcException, Task> refuse)

@@ -7,16 +7,14 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// Creates the OpenTelemetry spans of API calls. A client's trace continues on this node, and at the leader site if the call is forwarded.
-/// </summary>
+/// <summary>A client's trace continues on this node, and at the leader site if the call is forwarded.</summary>
 internal static class CallTracing
 {
     public const string SourceName = "Regatta.Node";
 
     private static readonly ActivitySource Source = new(SourceName);
 
-    /// <summary>Whether tracing is on. If it is off, calls must have no tracing overhead.</summary>
+    /// <summary>If tracing is off, calls must have no tracing overhead.</summary>
     public static bool IsEnabled => Source.HasListeners();
 
     /// <summary>
@@ -40,7 +38,6 @@ internal static class CallTracing
         return span;
     }
 
-    /// <summary>Records the call's status code, revision and error on its span.</summary>
     public static void End(Activity? span, object? reply, RpcException? error)
     {
         if (span is not { IsAllDataRequested: true })

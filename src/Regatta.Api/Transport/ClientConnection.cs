@@ -15,16 +15,13 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed class ClientConnection(ClientConnections manager, ConnectionContext context)
 {
-    /// <summary>
-    /// One connection can use 1/Share of the port's memory budget for its replies, and the same amount for its pending calls.
-    /// </summary>
+    /// <summary>A connection's replies can use the port's memory budget divided by this, and so can its pending calls.</summary>
     public const int PortMemoryShareDivisor = 8;
 
     /// <summary>How long a client has to react to a graceful close (GOAWAY) before its connection is dropped.</summary>
     public static readonly TimeSpan GracefulCloseTimeout = TimeSpan.FromSeconds(1);
 
-    // All connections to a listening port share a memory budget. One connection's requests can use 1/RequestShare of it. Requests beyond
-    // that are refused, not delayed.
+    // One connection's requests can use the port's memory budget divided by this. Requests beyond that are refused, not delayed.
     private const int RequestMemoryShareDivisor = 4;
 
     private const int FewCallsThreshold = 8;
@@ -129,10 +126,7 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
                 call => !call.IsWaitingForMemory && time.GetElapsedTime(call.ReservationChangedAt) >= age ? call.ReservedBytes : 0);
     }
 
-    /// <summary>
-    /// Tries to reserve memory in both the given budget of this connection and the port's overall budget. Returns false, and reserves
-    /// nothing, if either has too little free.
-    /// </summary>
+    /// <summary>Reserves in both the given budget of this connection and the port's budget, or in neither.</summary>
     public bool TryReserve(ByteBudget budget, long bytes)
     {
         if (!budget.TryReserve(bytes))
@@ -189,11 +183,10 @@ internal sealed class ClientConnection(ClientConnections manager, ConnectionCont
         }
     }
 
-    /// <summary>Returns the identity in the client's certificate. Cached, because a connection's certificate never changes.</summary>
+    /// <summary>Cached, because a connection's certificate never changes.</summary>
     public Caller GetCertificateCaller(X509Certificate2? certificate) =>
         _certificateCaller ??= certificate is null ? Caller.Anonymous : Caller.FromCertificate(certificate);
 
-    /// <summary>Returns the site identity in the client's certificate, for connections to the replication port.</summary>
     public Caller GetCertificateSite(X509Certificate2? certificate) => _certificateCaller ??= Caller.FromSiteCertificate(certificate);
 
     /// <summary>Closes the connection gracefully, giving calls in flight a short time to finish.</summary>

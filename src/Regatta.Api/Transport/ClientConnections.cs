@@ -121,10 +121,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
         }
     }
 
-    /// <summary>
-    /// Tries to reserve memory for a large message. Returns false if that would exceed the limit. If no other memory is reserved, it
-    /// succeeds for a message of any size.
-    /// </summary>
+    /// <summary>Succeeds for a message of any size if no other memory is reserved.</summary>
     public bool TryReserve(long bytes)
     {
         long heldBytes = Interlocked.Add(ref _reservedBytes, bytes);
@@ -135,7 +132,7 @@ internal sealed partial class ClientConnections(ListenerLimits limits, TimeProvi
         return false;
     }
 
-    /// <summary>Reserves memory for a large message. If there is not enough, waits for other calls to release theirs.</summary>
+    /// <summary>Waits for other calls to release memory if too little is free.</summary>
     /// <param name="retainedBytes">The bytes of the message that are in memory during the wait.</param>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time, or too much is waiting.</exception>
     public ValueTask ReserveAsync(CallMemoryTracker call, long bytes, long retainedBytes, CancellationToken cancellationToken) =>

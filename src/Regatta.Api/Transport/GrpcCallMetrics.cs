@@ -33,14 +33,13 @@ internal sealed class GrpcCallMetrics
         _methods.GetOrAdd(method.FullName, _ => new GrpcMethodMetrics(method, _durations));
 }
 
-/// <summary>Counts and times the calls of one gRPC method since the node started. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 internal sealed class GrpcMethodMetrics(IMethod method, Histogram<double> durations)
 {
     private readonly KeyValuePair<string, object?>[] _tags = [new("grpc_method", method.Name), new("grpc_service", method.ServiceName)];
     private readonly long[] _handledCountsByStatus = new long[17];
     private long _startedCount;
 
-    /// <summary>Records that a call has started.</summary>
     /// <returns>The start timestamp, to pass to <see cref="RecordHandled"/> when the call ends.</returns>
     public long RecordStarted()
     {

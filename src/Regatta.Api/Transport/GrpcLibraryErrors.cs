@@ -19,8 +19,6 @@ internal static class GrpcLibraryErrors
     // The text of the gRPC library's IOException for a message length above 2^31-1. Its other IOExceptions are connection errors.
     private const string TooLargeMessage = "Message too large";
 
-    /// <summary>Returns the error to send to the client for a request that could not be read.</summary>
-    /// <param name="exception">The exception that the gRPC library threw while reading the request.</param>
     /// <returns>Null if the exception was not caused by a bad request, or if it already carries error details.</returns>
     public static ServerError? Translate(Exception? exception) =>
         exception is InvalidDataException

@@ -29,7 +29,6 @@ internal sealed class GrpcMethodRegistry(PortCallPolicy port, UnaryGrpcFastPath 
 
     public ValueTask ReleaseAsync(GrpcActivatorHandle<PlaceholderGrpcService> service) => ValueTask.CompletedTask;
 
-    /// <summary>Registers each method of the service with the gRPC library, wrapped in a <c>RpcMethodMiddleware</c>.</summary>
     private sealed class Binder(
         ServiceMethodProviderContext<PlaceholderGrpcService> context, PortCallPolicy port, UnaryGrpcFastPath fastPath)
         : ServiceBinderBase

@@ -14,10 +14,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// Builds the HTTP/2 server of one gRPC port, for clients or for other sites. Each port has its own server, so that they can be stopped
-/// separately.
-/// </summary>
+/// <summary>Each gRPC port has its own server, so that the ports can be stopped separately.</summary>
 internal static class GrpcServerBuilder
 {
     // Extra room above the request size limit, for framing and headers.
@@ -87,7 +84,7 @@ internal static class GrpcServerBuilder
         return new WebServer(optionName, address, application);
     }
 
-    /// <summary>Fails a gRPC call with the given status. The response must not have started.</summary>
+    /// <summary>The response must not have started.</summary>
     public static Task SendErrorAsync(HttpContext context, RpcException error)
     {
         context.Response.ContentType = "application/grpc";

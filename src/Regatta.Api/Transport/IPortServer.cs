@@ -10,7 +10,6 @@ internal interface IPortServer : IAsyncDisposable
     /// </summary>
     ListenAddress Address { get; }
 
-    /// <summary>Starts listening for connections.</summary>
     /// <exception cref="IOException">The server cannot listen on the address.</exception>
     Task StartAsync(CancellationToken cancellationToken);
 

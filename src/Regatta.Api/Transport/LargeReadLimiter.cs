@@ -34,7 +34,6 @@ internal sealed class LargeReadLimiter(TimeProvider time)
     {
         private int _smallReadStreak;
 
-        /// <summary>Records the start of a read on this connection.</summary>
         /// <returns>True if the read might be large, and must therefore be queued instead of running immediately.</returns>
         public bool RecordReadAndPredictLarge()
         {

@@ -6,9 +6,7 @@ using Stable = Grpc.Reflection.V1;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// Implements gRPC server reflection. Builds the descriptors on first use, because they are large and most nodes never need them.
-/// </summary>
+/// <summary>Builds the descriptors on first use, because they are large and most nodes never need them.</summary>
 internal sealed class LazyGrpcReflectionService(Func<ServiceDescriptor[]> services) : Stable.ServerReflection.ServerReflectionBase
 {
     private readonly Lazy<ReflectionV1ServiceImpl> _service = new(() => new(services()));
@@ -19,7 +17,6 @@ internal sealed class LazyGrpcReflectionService(Func<ServiceDescriptor[]> servic
         _service.Value.ServerReflectionInfo(requestStream, responseStream, context);
 }
 
-/// <summary>The equivalent of <see cref="LazyGrpcReflectionService"/> for the older v1alpha reflection protocol.</summary>
 internal sealed class LazyGrpcAlphaReflectionService(Func<ServiceDescriptor[]> services) : Alpha.ServerReflection.ServerReflectionBase
 {
     private readonly Lazy<ReflectionServiceImpl> _service = new(() => new(services()));

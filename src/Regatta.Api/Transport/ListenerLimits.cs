@@ -1,12 +1,8 @@
 namespace Regatta.Api.Transport;
 
-/// <summary>The limits on the connections, calls and memory of one listening port.</summary>
-/// <param name="MaxConnections">Maximum number of open connections.</param>
 /// <param name="MaxCallMemoryBytes">
 /// Approximate limit on the total memory of all pending calls, as <see cref="CallMemoryTracker"/> counts it.
 /// </param>
-/// <param name="MaxStreamsPerConnection">Maximum number of concurrent calls on one connection.</param>
-/// <param name="MaxRequestBytes">Maximum size of a request, in bytes.</param>
 internal sealed record ListenerLimits(int MaxConnections, long MaxCallMemoryBytes, int MaxStreamsPerConnection, long MaxRequestBytes)
 {
     /// <summary>The bytes of a request that can arrive before its call reads them.</summary>

@@ -27,7 +27,7 @@ internal sealed record PortCallPolicy(CallGuard ExceptionTranslator, Func<Server
     /// <summary>Whether calls on this port follow etcd's semantics; see <see cref="Call.HasEtcdSemantics"/>.</summary>
     public bool UsesEtcdSemantics { get; init; }
 
-    /// <summary>Validates OpenID Connect ID tokens. Null if OpenID Connect sign-in is disabled.</summary>
+    /// <summary>Null if OpenID Connect sign-in is disabled.</summary>
     public OidcIssuerRegistry? OidcIssuers { get; init; }
 
     /// <summary>

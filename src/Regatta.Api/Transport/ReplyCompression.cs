@@ -5,7 +5,6 @@ using Regatta.Protocol.Compression;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Compresses a reply with the same algorithm as its request, if the client accepts that algorithm for replies.</summary>
 internal static class ReplyCompression
 {
     // The gRPC library's internal header that selects a reply's compression. It is not sent to the client.
@@ -25,7 +24,7 @@ internal static class ReplyCompression
         return name is not null && Accepts(headers.GrpcAcceptEncoding, name) ? name : null;
     }
 
-    /// <summary>Selects the compression of the reply. Call this before the first message is written.</summary>
+    /// <summary>Call this before the first message is written.</summary>
     public static Task SetEncodingAsync(string encoding, ServerCallContext context) =>
         CallEndDetector.WriteHeadersAsync(context, new Metadata { { InternalEncodingHeader, encoding } });
 

@@ -44,7 +44,7 @@ internal sealed class RpcMethodMiddleware(PortCallPolicy port, GrpcMethodMetrics
         }
     }
 
-    /// <summary>Whether the request only reads, so that its handler can safely run again.</summary>
+    /// <summary>The handler of a read can safely run again.</summary>
     private static bool IsRead(object request) =>
         request is RangeRequest or Protocol.Etcd.RangeRequest or INonProtobufRequest { IsRead: true }
         || (request is TxnRequest txn && V1RequestMapper.IsReadOnly(txn));

@@ -4,10 +4,7 @@ using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// Parses session tokens and keeps the results in a fixed-size cache. Caching pays off because a client repeats the same token until it
-/// sees a new revision. Thread-safe.
-/// </summary>
+/// <summary>Has a fixed size. It pays off because a client repeats a token until it sees a new revision. Thread-safe.</summary>
 internal sealed class SessionTokenCache
 {
     private const int SlotCount = 1024;
@@ -47,6 +44,5 @@ internal sealed class SessionTokenCache
         return token;
     }
 
-    /// <summary>A cache entry: the text of a token and its parsed form.</summary>
     private sealed record CacheEntry(string Text, SessionToken Token);
 }

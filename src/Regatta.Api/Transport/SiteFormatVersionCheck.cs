@@ -11,10 +11,7 @@ internal static class SiteFormatVersionCheck
     public static string? DescribeMismatch(string site, int version) =>
         FormatVersion.DescribeMismatch(site, version) is { } mismatch ? $"{mismatch}: run the same build at all sites" : null;
 
-    /// <summary>
-    /// Throws if the calling site uses a different format version. The version is optional for the methods that Go Regatta (jamf/regatta)
-    /// calls, because it never sends one.
-    /// </summary>
+    /// <summary>The version is optional for the methods that Go Regatta (jamf/regatta) calls, because it never sends one.</summary>
     /// <param name="method">The method's name, such as <c>Log.Follow</c>.</param>
     /// <param name="versionHeader">The value of <see cref="FormatVersionHeaderHandler"/>, or null if the header is absent.</param>
     /// <exception cref="ServerException">The calling site uses a different format version.</exception>

@@ -42,7 +42,6 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
         }
     }
 
-    /// <summary>Accepts a connection only while the number of open sockets is below the limit.</summary>
     private sealed class SocketLimitingListener(IConnectionListener inner, int maxSockets) : IConnectionListener
     {
         private readonly SemaphoreSlim _socketPermits = new(maxSockets);
@@ -77,7 +76,6 @@ internal sealed class SocketLimitingTransport(IConnectionListenerFactory inner, 
         public ValueTask DisposeAsync() => inner.DisposeAsync();
     }
 
-    /// <summary>Wraps an accepted connection to release its slot in the socket limit when it is closed.</summary>
     private sealed class PermitReleasingConnection(ConnectionContext inner, SemaphoreSlim slots) : ConnectionContext
     {
         private int _isDisposed;

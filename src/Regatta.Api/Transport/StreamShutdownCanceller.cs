@@ -7,7 +7,6 @@ namespace Regatta.Api.Transport;
 /// <summary>Cancels long-running calls, such as watches and replication streams, when the node stops. Thread-safe.</summary>
 internal sealed class StreamShutdownCanceller(IHostApplicationLifetime lifetime)
 {
-    /// <summary>Runs the handler of a streaming call, and cancels it if the node stops.</summary>
     /// <param name="serve">The handler. Its token is cancelled when the client cancels or disconnects, or when the node stops.</param>
     public async Task RunAsync(ServerCallContext context, Func<CancellationToken, Task> serve)
     {

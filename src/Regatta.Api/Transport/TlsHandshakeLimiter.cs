@@ -13,7 +13,6 @@ internal sealed class TlsHandshakeLimiter(int maxHandshakes, TimeProvider time)
 
     private SemaphoreSlim Slots { get; } = new(maxHandshakes);
 
-    /// <summary>Waits until a handshake may begin.</summary>
     /// <param name="handshake">Completes when the handshake has succeeded or failed.</param>
     /// <param name="abort">Makes the handshake fail. Can be called more than once.</param>
     public async Task EnterAsync(Task handshake, Action abort, CancellationToken cancellationToken)

@@ -56,8 +56,6 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
                 : fallback(http)));
     }
 
-    /// <summary>Serves a request on the fast path if possible, and otherwise passes it to the gRPC library.</summary>
-    /// <param name="fallback">The gRPC library's request handler.</param>
     public Task ServeAsync(HttpContext http, RequestDelegate fallback)
     {
         HttpRequest request = http.Request;
@@ -90,7 +88,6 @@ internal sealed class UnaryGrpcFastPath(PortCallPolicy port, ClientConnections c
         && request.ContentType == ContentType && request.Headers.GrpcEncoding.Count == 0
         && (request.ContentLength ?? 0) <= _maxRequestBytes;
 
-    /// <summary>Converts the value of the grpc-timeout header to a deadline.</summary>
     /// <returns>Null if the value is malformed or uses a rare unit (minutes or hours). The gRPC library then handles the request.</returns>
     private DateTime? DeadlineOf(string? timeout)
     {

@@ -23,7 +23,6 @@ internal sealed class WebServer(string optionName, ListenAddress address, WebApp
 
     public ListenAddress Address { get; private set; } = address;
 
-    /// <summary>Creates an application builder with Kestrel configured to listen on the given address.</summary>
     /// <param name="tls">The TLS settings, or null if the port does not use TLS.</param>
     public static WebApplicationBuilder NewBuilder(
         ListenAddress address, TlsPort? tls, HttpProtocols protocols, ClientConnections connections, ILoggerFactory loggers,
@@ -84,8 +83,7 @@ internal sealed class WebServer(string optionName, ListenAddress address, WebApp
 }
 
 /// <summary>
-/// A host lifetime that does nothing, so that the .NET host does not handle process signals. The <c>regatta</c> command handles them, to
-/// stop the node in an orderly way.
+/// Keeps the .NET host from handling process signals. The <c>regatta</c> command handles them, to stop the node in order.
 /// </summary>
 internal sealed class NoOpLifetime : IHostLifetime
 {

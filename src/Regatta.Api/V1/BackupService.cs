@@ -9,9 +9,6 @@ using Regatta.Server.Operations.Imports;
 
 namespace Regatta.Api.V1;
 
-/// <summary>
-/// Implements the gRPC service regatta.v1ext.Backup: sends a table's files to a client, and restores a table from such files.
-/// </summary>
 internal sealed class BackupService(
     BackupStreamer copies, TableRestores restores, TableReplacements replacements, AccessAdmin access, StreamShutdownCanceller streams,
     TimeProvider time)

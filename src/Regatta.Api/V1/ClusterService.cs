@@ -18,7 +18,6 @@ internal sealed record EffectiveNodeOption(string Name, string Type, string Text
 /// <param name="ReadMetricsAsync">Returns null if the exporter fails.</param>
 internal sealed record NodeDiagnostics(Func<Task<string?>> ReadMetricsAsync, Func<string[]> ReadLog);
 
-/// <summary>Implements the gRPC service regatta.v1.Cluster: the member list of the site, and the status of this node.</summary>
 internal sealed class ClusterService(
     NodeAdminClient nodes, NodeStatusHandler status, Authorizer access, ServerOptions options,
     Func<IEnumerable<EffectiveNodeOption>> config, NodeDiagnostics diagnostics)

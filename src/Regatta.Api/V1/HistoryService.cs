@@ -8,10 +8,6 @@ using Regatta.Server.Operations;
 
 namespace Regatta.Api.V1;
 
-/// <summary>
-/// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, lists the changes of a
-/// key or a table, and purges history.
-/// </summary>
 internal sealed class HistoryService(TableHistory history, KeyReverts keys, HistoryPurgeAdmin purges) : History.HistoryBase
 {
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)

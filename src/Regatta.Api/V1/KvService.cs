@@ -12,10 +12,6 @@ using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Api.V1;
 
-/// <summary>
-/// Implements the gRPC service regatta.v1.KV (reads, writes, transactions, watches), for clients and for follower sites that forward their
-/// clients' calls.
-/// </summary>
 internal sealed class KvService(
     WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, StalenessTrailers trailers,
     StreamShutdownCanceller streams)

@@ -17,10 +17,6 @@ using Regatta.Server.Sites.Witnesses;
 
 namespace Regatta.Api.V1;
 
-/// <summary>
-/// Implements the gRPC service regatta.v1ext.Site, with which operators manage a site: membership, leader transfer, replication status,
-/// promotion to leader site and diagnostics.
-/// </summary>
 internal sealed class SiteService(
     TableMaintenance maintenance, SitePromoter promotion, MembershipAdmin changes, SiteHealthQueries reports, HealthCheck health,
     NodeStatusHandler status, RevisionPropagationCheck revisions, RecentMetrics metrics, ClusterEventTimeline timeline,

@@ -5,7 +5,6 @@ using Regatta.Server;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Helpers for the streaming calls that transfer whole tables: backups, restores and imports.</summary>
 internal static class TableTransferStreams
 {
     private static readonly TimeSpan IdleTimeout = TimeSpan.FromMinutes(10);

@@ -10,18 +10,12 @@ using ReflectionAlpha = Grpc.Reflection.V1Alpha.ServerReflection;
 
 namespace Regatta.Api.V1;
 
-/// <summary>
-/// Registers the services of the native client API (regatta.v1, regatta.v1ext and maintenance.v1) on a port, with health checks and
-/// reflection.
-/// </summary>
 internal sealed class V1Services(
     KvService kv, ClusterService cluster, SiteService site, AccessService access, BackupService backup, LeaseService leases,
     HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
     ReleaseService releases, QuotaService quotas, ServerOptions options)
 {
-    /// <summary>
-    /// Registers the services on a port. Keep this list in sync with <c>GetServiceDescriptors</c>, which gRPC reflection reports.
-    /// </summary>
+    /// <summary>Keep this list in sync with <c>GetServiceDescriptors</c>, which gRPC reflection reports.</summary>
     public void AddTo(IGrpcServiceRegistry port)
     {
         port.Add(binder => KV.BindService(binder, kv));

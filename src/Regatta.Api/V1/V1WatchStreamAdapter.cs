@@ -12,9 +12,6 @@ using WireEvent = Regatta.Protocol.V1.WatchEvent;
 
 namespace Regatta.Api.V1;
 
-/// <summary>
-/// Adapts one regatta.v1 Watch stream to the server's <c>WatchHub</c>: converts requests to watch commands, and events to replies.
-/// </summary>
 internal sealed class V1WatchStreamAdapter(IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> replies)
     : IWatchConnection
 {

@@ -38,7 +38,6 @@ internal sealed class AtomicFileWriter : IDisposable
 
     public Stream Stream => _stream;
 
-    /// <summary>Opens a file for writing that will replace the one at the given path when it is committed.</summary>
     /// <exception cref="CommandException">The file cannot be created. The message gives the path and the reason.</exception>
     public static AtomicFileWriter Create(string path)
     {
@@ -53,7 +52,6 @@ internal sealed class AtomicFileWriter : IDisposable
         }
     }
 
-    /// <summary>Syncs the temporary file to disk and renames it over the target.</summary>
     /// <exception cref="IOException">
     /// The file could not be made durable. The target holds either its old content or the complete new content.
     /// </exception>

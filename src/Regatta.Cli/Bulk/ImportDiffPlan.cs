@@ -32,13 +32,10 @@ internal sealed class ImportDiffPlan : IDisposable
     /// <summary>The number of keys with a lease. They belong to running programs, so the plan neither writes nor deletes them.</summary>
     public long SkippedLeasedKeyCount { get; private set; }
 
-    /// <summary>The last key of the table that was compared, or null.</summary>
     public ByteString? LastComparedKey { get; private set; }
 
-    /// <summary>The length of the longest key to put, and its line.</summary>
     public (int Bytes, long Line) LongestKey { get; private set; }
 
-    /// <summary>The length of the longest value to put, and its line.</summary>
     public (int Bytes, long Line) LongestValue { get; private set; }
 
     public void CompareWithInput(KeyValue stored, CancellationToken token)

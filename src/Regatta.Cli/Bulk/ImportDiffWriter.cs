@@ -6,7 +6,7 @@ using Regatta.Protocol.V1;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Writes a <see cref="ImportDiffPlan"/> in concurrent transactions. Each requires that its keys still have the mod revisions of the plan,
+/// Writes an <see cref="ImportDiffPlan"/> in concurrent transactions. Each requires that its keys still have the mod revisions of the plan,
 /// so it is safe to send twice, and overwrites no other client's change. Any thread may read the counters.
 /// </summary>
 internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, BulkWritePolicy policy, int concurrency)
@@ -156,7 +156,6 @@ internal sealed class ImportDiffWriter(RegattaClient client, ByteString table, B
     }
 }
 
-/// <summary>Why <c>import --prune</c> stopped writing.</summary>
 /// <param name="Key">The key whose change the node rejected, or null for other failures.</param>
 /// <param name="InputLine">That key's line in the input, or 0 if it has none.</param>
 internal sealed record ImportDiffFailure(Exception Error, ByteString? Key, long InputLine);

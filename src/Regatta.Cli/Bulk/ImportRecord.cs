@@ -1,7 +1,6 @@
 namespace Regatta.Cli.Bulk;
 
 /// <summary>A record in a sort buffer or a <see cref="TempRecordFile"/>. It is encoded as four varints, the key and the value.</summary>
-/// <param name="InputLine">The record's line in the input.</param>
 /// <param name="ModRevision">For <c>import --prune</c>: the key's revision in the table, or 0 if the table does not have it.</param>
 internal readonly record struct ImportRecord(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long InputLine, long ModRevision = 0)
 {

@@ -9,9 +9,7 @@ namespace Regatta.Cli.Bulk;
 /// Reads the input of <c>import</c>, one key-value record per line. An instance can be used only once. <see cref="BytesRead"/> and
 /// <see cref="LinesRead"/> are safe to read from any thread.
 /// </summary>
-/// <param name="input">JSON lines.</param>
 /// <param name="fromLine">The first line to parse, counted from 1; earlier lines are skipped.</param>
-/// <param name="skipMalformed">Skip malformed lines instead of stopping at the first one.</param>
 internal sealed class ImportRecordReader(Stream input, long fromLine, bool skipMalformed)
 {
     // Limits the line length, so that a file without line breaks cannot exhaust memory. The largest value still fits easily, even with
@@ -43,7 +41,6 @@ internal sealed class ImportRecordReader(Stream input, long fromLine, bool skipM
 
     public long MalformedCount { get; private set; }
 
-    /// <summary>The record that <see cref="TryRead"/> has found.</summary>
     public ImportLineParser Current { get; } = new();
 
     private bool IsStoppedByMalformedLine => MalformedCount > 0 && !skipMalformed;
@@ -125,5 +122,4 @@ internal sealed class ImportRecordReader(Stream input, long fromLine, bool skipM
     }
 }
 
-/// <summary>An input line that <c>import</c> did not write, with the reason and the resulting exit code.</summary>
 internal sealed record ImportLineError(long Line, string Message, int ExitCode);

@@ -5,7 +5,6 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Bulk;
 
-/// <summary>The final report of <c>import</c>: how many records were written, and which input lines were not.</summary>
 internal sealed class ImportReport
 {
     private readonly List<ImportLineError> _lineErrors;
@@ -33,10 +32,6 @@ internal sealed class ImportReport
     public void Write(BufferedOutput output, OutputFormat format) =>
         ResultPrinter.WriteOne(output, format, ("written", _writtenCount), ("failed", _failedCount));
 
-    /// <summary>Prints the input lines that failed, and how much of the input was imported.</summary>
-    /// <param name="error">The writer for standard error.</param>
-    /// <param name="source">The file's name.</param>
-    /// <param name="continueOnError">True if the import continues after a rejected record.</param>
     public void WriteErrors(TextWriter error, string source, bool continueOnError)
     {
         // An error such as a missing table stops every batch in flight. Only its first line matters for resuming.

@@ -13,12 +13,10 @@ internal static class ProgressDisplay
     private static readonly TimeSpan DelayBeforeBar = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan PlainTextInterval = TimeSpan.FromSeconds(15);
 
-    /// <summary>Runs an operation, and shows its progress until it finishes.</summary>
-    /// <param name="command">Provides the terminal on which the progress bar is drawn.</param>
     /// <param name="total">The total units of work, or null if unknown.</param>
     /// <param name="getCompleted">Returns the number of units completed. Called concurrently with the operation.</param>
     /// <param name="describe">Returns the text to show next to the bar. Called concurrently with the operation.</param>
-    /// <param name="work">The operation to run. It must not ask questions, write to a terminal, or show progress itself.</param>
+    /// <param name="work">Must not ask questions, write to a terminal, or show progress itself.</param>
     public static async Task<T> RunAsync<T>(
         CommandContext command, long? total, Func<long> getCompleted, Func<string> describe, Func<Task<T>> work)
     {

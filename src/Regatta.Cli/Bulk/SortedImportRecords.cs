@@ -19,9 +19,7 @@ internal sealed class SortedImportRecords : IDisposable
     /// <summary>An upper bound on the number of keys, for showing progress. A key that is in several runs counts in each.</summary>
     public long KeyCountUpperBound => _runFile.Count;
 
-    /// <summary>Reads the input to its end, and sorts it.</summary>
     /// <param name="source">The input's name, for errors.</param>
-    /// <param name="directory">Where to create temporary files.</param>
     /// <param name="maxBytes">The memory for sorting, and then for merging; at least 64.</param>
     /// <exception cref="CommandException">A line is malformed, or the directory is full.</exception>
     public static async Task<SortedImportRecords> ReadAndSortAsync(

@@ -15,7 +15,7 @@ internal static class BackupProgressDisplay
             context, LatestProgress.ProgressBarTotal, latest.GetScaledProgress, latest.Describe, () => work(latest));
     }
 
-    /// <summary>Holds the latest progress report of a backup operation, for the progress bar to read. Thread-safe.</summary>
+    /// <summary>Thread-safe.</summary>
     private sealed class LatestProgress : IProgress<BackupProgress>
     {
         public const long ProgressBarTotal = 1000;

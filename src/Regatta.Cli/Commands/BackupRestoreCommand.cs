@@ -169,8 +169,6 @@ internal static class BackupRestoreCommand
         return names.Length == 0 ? backup.Manifest.Tables : [.. backup.Manifest.Tables.Where(table => names.Contains(table.Name))];
     }
 
-    /// <summary>Describes the planned restore for the operator to confirm.</summary>
-    /// <param name="rulesBackup">The backup from which the access rules will be restored, if any.</param>
     private static async Task<List<string>> PlanAsync(
         CommandInvocation run, StoredBackup backup, string[] warnings, StoredBackup? rulesBackup, PlannedTableRestore[] steps,
         CancellationToken token)
@@ -250,8 +248,6 @@ internal static class BackupRestoreCommand
         static string FormatList(string[] tables) => tables.Length == 0 ? "none" : string.Join(", ", tables);
     }
 
-    /// <summary>The restore of one table.</summary>
-    /// <param name="TargetName">The table's name at the site.</param>
     /// <param name="ReplacesExisting">True if the table existed when the plan was made. A table created later is never replaced.</param>
     private sealed record PlannedTableRestore(BackedUpTable Table, string TargetName, bool ReplacesExisting);
 }

@@ -10,7 +10,6 @@ using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Defines the command-line options that several commands share, and creates a <c>RegattaClient</c> from their values.</summary>
 internal sealed class CommonCliOptions(CommandContext context)
 {
     private static readonly string[] OutputFormatNames = ["table", "json", "jsonl", "simple"];
@@ -135,7 +134,7 @@ internal sealed class CommonCliOptions(CommandContext context)
         return command;
     }
 
-    /// <summary>Sets a command's action. The command exits with 0 unless the action throws.</summary>
+    /// <summary>The command exits with 0 unless the action throws.</summary>
     public Command SetAction(Command command, Func<CommandInvocation, CancellationToken, Task> action) =>
         SetAction(command, async (run, token) =>
         {
@@ -143,7 +142,6 @@ internal sealed class CommonCliOptions(CommandContext context)
             return ExitCode.Ok;
         });
 
-    /// <summary>Builds the client's settings from the parsed command line.</summary>
     /// <exception cref="CommandException">An option's value is invalid.</exception>
     public ClientOptions GetClientOptions(ParseResult parsed)
     {

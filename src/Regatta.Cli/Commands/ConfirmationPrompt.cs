@@ -28,9 +28,7 @@ internal sealed class ConfirmationPrompt
     /// </summary>
     public bool WillPrompt(CommandInvocation run) => !run.Get(_yesFlag);
 
-    /// <summary>
-    /// Prints the plan and asks for confirmation. The plan goes to standard output in a dry run, and to standard error otherwise.
-    /// </summary>
+    /// <summary>The plan goes to standard output in a dry run, and to standard error otherwise.</summary>
     /// <param name="plan">
     /// The lines of the plan. They say what the command will do, which data will be lost, and where that data might still be found.
     /// </param>

@@ -20,7 +20,6 @@ internal sealed class KeyDiffReport(CommandInvocation run, KeyFolder folder, IRe
         ? run.PrintRowsAsync(OutputColumns, Rows)
         : run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(FormatDiff(run.Context.OutputIsTerminal), output));
 
-    /// <summary>Shows the changes and the plan, and asks for confirmation if <paramref name="prompt"/> is set.</summary>
     /// <returns>True if the caller should make the changes, or false for a dry run.</returns>
     public async Task<bool> ConfirmAsync(ConfirmationPrompt confirmation, IEnumerable<string> plan, bool prompt, CancellationToken token)
     {

@@ -13,9 +13,7 @@ internal static class LongRunningCall
     private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(7);
     private static readonly TimeSpan StepTimeout = TimeSpan.FromMinutes(1);
 
-    /// <param name="run">Provides the connection options.</param>
     /// <param name="activity">What the user waits for, such as "hashing table t".</param>
-    /// <param name="call">Makes the call with the given client.</param>
     /// <param name="minTimeout">The lower bound for a timeout that the user has set.</param>
     public static async Task<T> RunAsync<T>(
         CommandInvocation run, string activity, Func<RegattaClient, Task<T>> call, TimeSpan minTimeout = default)

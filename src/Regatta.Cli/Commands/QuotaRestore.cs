@@ -7,7 +7,7 @@ namespace Regatta.Cli.Commands;
 /// <summary>The last step of <c>regatta backup restore</c>: restores the backup's quotas if the site has none.</summary>
 internal static class QuotaRestore
 {
-    /// <summary>Restores the quotas. A failure produces only a warning, because the tables have already been restored.</summary>
+    /// <summary>A failure produces only a warning, because the tables have already been restored.</summary>
     public static async Task RunAsync(CommandInvocation run, StoredBackup backup, CancellationToken token)
     {
         if (backup.Manifest.AnyCatalogue?.Quotas is not { } json)

@@ -4,7 +4,6 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The options that say how fresh a read must be. Every command that reads the current keys has them.</summary>
 internal sealed class ReadConsistencyOptions
 {
     private readonly ValueOption<string?> _consistencyOption;

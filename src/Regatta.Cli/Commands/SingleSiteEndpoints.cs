@@ -11,7 +11,6 @@ namespace Regatta.Cli.Commands;
 /// <param name="Endpoints">The endpoints that answered as nodes of the site.</param>
 internal sealed record SingleSiteEndpoints(SiteReport Site, Endpoint[] Endpoints)
 {
-    /// <summary>Asks every endpoint for its site.</summary>
     /// <exception cref="CommandException">The endpoints belong to several sites, or may do so.</exception>
     /// <exception cref="RegattaException">No endpoint names its site.</exception>
     public static async Task<SingleSiteEndpoints> FindAsync(ClientOptions connection, CancellationToken token)

@@ -5,7 +5,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Reads the tables of a running site through the client API, for <c>regatta backup create</c>.</summary>
 internal sealed class SiteBackupSource(RegattaClient client) : IBackupSource
 {
     public string? NodeName => null;

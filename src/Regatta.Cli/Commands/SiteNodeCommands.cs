@@ -150,7 +150,6 @@ internal static class SiteNodeCommands
     private static async Task<SiteNode[]> ListNodesAsync(CommandInvocation run, CancellationToken token) =>
         [.. (await run.Client.Site.NodesAsync(token)).Nodes];
 
-    /// <summary>Removes a node from the site, waits until it has left, and returns the remaining nodes.</summary>
     private static async Task<IEnumerable<SiteNode>> RemoveAsync(CommandInvocation run, ulong node, CancellationToken token)
     {
         // If the node that receives this call is the one being removed, it replies only after it has left, and cannot be polled afterwards.

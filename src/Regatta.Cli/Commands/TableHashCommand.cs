@@ -6,7 +6,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table hash</c>: checks whether all nodes of a site have the same data.</summary>
 internal static class TableHashCommand
 {
     private static readonly string[] OutputColumns = ["node", "revision", "hash", "chain_hash"];

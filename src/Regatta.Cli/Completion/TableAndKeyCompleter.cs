@@ -20,7 +20,6 @@ internal sealed class TableAndKeyCompleter(RootCommand root, ParserConfiguration
     /// </summary>
     private const string CursorMarker = "\0";
 
-    /// <summary>Prints the table names or keys that complete the word at the cursor.</summary>
     /// <param name="arguments">The arguments from the completion script: <c>[suggest:POSITION]</c> and the command line.</param>
     /// <returns>False if this is not a request to complete a table name or a key.</returns>
     public async Task<bool> TryPrintAsync(string[] arguments, CancellationToken token)

@@ -63,9 +63,7 @@ internal static class DevCommand
     }
 
     /// <summary>Builds the options for every node, ordered by site.</summary>
-    /// <param name="root">The directory that holds the data of all sites.</param>
     /// <param name="port">The client port of the first node, or 0 to choose free ports automatically.</param>
-    /// <param name="logLevel">The nodes' log level.</param>
     public static NodeOptions[] CreateNodeOptions(string root, DevTopology topology, int port, string logLevel)
     {
         DevPorts ports = DevPorts.Allocate(port, topology, root);

@@ -108,7 +108,6 @@ internal enum DevFaultAction
     Heal,
 }
 
-/// <summary>A request to the running <c>regatta dev</c>.</summary>
 /// <param name="Site">The name of the site, or null for all sites.</param>
 internal sealed record DevRequest(DevFaultAction Action, string? Site, TimeSpan Delay = default, Guid RunId = default);
 

@@ -57,7 +57,6 @@ internal sealed class DevPorts
         return new DevPorts(basePort, basePort > 0 || portCount == 0 ? 0 : FindFreePortBlock(portCount, directory), topology);
     }
 
-    /// <summary>Returns the URL at which a node serves clients.</summary>
     /// <param name="site">The index of the site, starting at 0.</param>
     /// <param name="node">The ID of the node, starting at 1.</param>
     public string ClientUrl(int site, int node) => Url(GetPort(site, node, 0));

@@ -4,7 +4,6 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Dev;
 
-/// <summary><c>regatta dev set</c>: injects or clears simulated faults at the sites of a running <c>regatta dev</c>.</summary>
 internal static class DevSetFaultCommand
 {
     // Delays are capped because bytes already in flight stay delayed even after the site is set to `up` again.

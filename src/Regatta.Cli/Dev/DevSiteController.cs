@@ -13,7 +13,7 @@ internal sealed class DevSiteController(InProcessNodes nodes, SimulatedDevNetwor
 
     private IEnumerable<IGrouping<string, StartedNode>> Sites => nodes.All.GroupBy(static node => node.Options.ClusterName);
 
-    /// <summary>Returns the --context name for a dev site. The prefix prevents a mix-up with a real site of the same name.</summary>
+    /// <summary>The prefix prevents a mix-up with a real site of the same name.</summary>
     public static string GetContextName(string site) => "dev-" + site;
 
     public Dictionary<string, SavedContext> GetCliContexts() => Sites.ToDictionary(

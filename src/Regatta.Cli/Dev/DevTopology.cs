@@ -3,7 +3,6 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Dev;
 
-/// <summary>The sites and nodes that <c>regatta dev</c> runs.</summary>
 /// <param name="FirstSiteNodeCount">Number of nodes in the first site; every other site has one.</param>
 /// <param name="SiteNames">The names of the sites. The first starts as the leader site.</param>
 internal sealed record DevTopology(int FirstSiteNodeCount, IReadOnlyList<string> SiteNames)
@@ -12,7 +11,6 @@ internal sealed record DevTopology(int FirstSiteNodeCount, IReadOnlyList<string>
 
     public int SiteCount => SiteNames.Count;
 
-    /// <summary>Whether the first site has more than one node. The other sites always have exactly one.</summary>
     public bool IsFirstSiteMultiNode => FirstSiteNodeCount > 1;
 
     /// <summary>The zero-based site index and the node ID of every node.</summary>
@@ -22,7 +20,6 @@ internal sealed record DevTopology(int FirstSiteNodeCount, IReadOnlyList<string>
             .. Enumerable.Range(1, SiteCount - 1).Select(static site => (site, 1)),
         ];
 
-    /// <summary>Parses the values of --nodes and --sites.</summary>
     /// <param name="sites">The number of sites, or their names separated by commas.</param>
     /// <exception cref="CommandException">Either value is invalid.</exception>
     public static DevTopology Parse(int nodes, string sites)

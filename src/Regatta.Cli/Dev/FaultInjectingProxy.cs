@@ -60,6 +60,5 @@ internal sealed class FaultInjectingProxy(SimulatedSiteLink from, SimulatedSiteL
         }
     }
 
-    /// <summary>Bytes in flight, with the timestamp at which they were read.</summary>
     private readonly record struct DelayedChunk(byte[] Bytes, long ReadTimestamp);
 }

@@ -30,7 +30,6 @@ internal sealed class FileApplyTxnBuilder(KeyFolderSnapshot baseState, IReadOnly
             change => new Compare { Key = baseState.Folder.FullKey(change.Key), Value = change.NewValue ?? ByteString.Empty }) },
     };
 
-    /// <summary>Returns the keys that were created, changed or deleted since the plan was made, in key order.</summary>
     public ByteString[] FindConflicts(KeyFolderSnapshot current) =>
         [.. baseState.Pairs.Keys.Union(current.Pairs.Keys).Where(key => baseState.GetModRevision(key) != current.GetModRevision(key))
             .Order(KeyDiff.KeyComparer)];

@@ -18,7 +18,6 @@ internal sealed class IgnoreRules(string root)
     /// <summary>Caches the rules by folder path, which is empty or ends with a slash. The value is null for an ignored folder.</summary>
     private readonly Dictionary<string, Rule[]?> _rulesByFolder = [];
 
-    /// <summary>Whether the file or directory is ignored.</summary>
     /// <param name="path">The slash-separated path, relative to the root. It need not exist.</param>
     /// <exception cref="CommandException">An ignore file is malformed.</exception>
     public bool IsIgnored(string path, bool isDirectory)

@@ -12,7 +12,6 @@ internal sealed record KeyDiff(ByteString Key, ByteString? OldValue, ByteString?
     public ChangeKind Kind => OldValue is null ? ChangeKind.Create : NewValue is null ? ChangeKind.Delete : ChangeKind.Update;
 
     /// <summary>The changes that turn one state into the other, in key order.</summary>
-    /// <param name="prune">Whether to delete the keys that <paramref name="to"/> lacks.</param>
     public static KeyDiff[] Diff(Dictionary<ByteString, ByteString> from, Dictionary<ByteString, ByteString> to, bool prune) =>
     [
         .. (prune ? to.Keys.Union(from.Keys) : to.Keys)

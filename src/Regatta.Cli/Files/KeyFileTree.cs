@@ -39,7 +39,7 @@ internal sealed class KeyFileTree
 
     public List<string> IgnoredPaths { get; } = [];
 
-    /// <summary>Reads all files under a directory. A missing directory is treated as empty.</summary>
+    /// <summary>A missing directory is treated as empty.</summary>
     /// <exception cref="CommandException">A file cannot be stored as a key, for example because its name is not valid UTF-8.</exception>
     public static KeyFileTree Read(string root, CancellationToken token)
     {

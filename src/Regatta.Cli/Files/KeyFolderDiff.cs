@@ -27,7 +27,9 @@ internal static class KeyFolderDiff
         }
     }
 
-    /// <summary>Compares two revisions of one table without reading its other keys. Requires <c>from.Latest == to.Latest</c>.</summary>
+    /// <summary>
+    /// Compares two revisions of one table without reading its other keys. Requires <c>from.LatestRevision == to.LatestRevision</c>.
+    /// </summary>
     public static IEnumerable<KeyDiff> DiffRevisions(KeyFolder folder, KeyFolderReader from, KeyFolderReader to)
     {
         foreach (ByteString key in from.DifferencesFromLatest.Keys.Union(to.DifferencesFromLatest.Keys).Order(KeyDiff.KeyComparer))

@@ -29,7 +29,7 @@ internal sealed class KeyFolderReader(ClientOptions connection, KeyFolder folder
     /// <summary>False if the folder is known to be empty.</summary>
     public bool MayHaveKeys { get; private set; }
 
-    /// <summary>The number of keys read so far. Thread-safe.</summary>
+    /// <summary>Thread-safe.</summary>
     public long KeysRead => Interlocked.Read(ref _keysRead);
 
     /// <param name="template">Supplies the consistency options.</param>

@@ -5,7 +5,6 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The keys and values under one key prefix (a folder) at one revision.</summary>
 /// <param name="Pairs">The key-value pairs, indexed by the key without the folder's prefix.</param>
 internal sealed record KeyFolderSnapshot(KeyFolder Folder, ulong Revision, Dictionary<ByteString, KeyValue> Pairs)
 {
@@ -16,7 +15,6 @@ internal sealed record KeyFolderSnapshot(KeyFolder Folder, ulong Revision, Dicti
         RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token) =>
         ReadAsync(client, folder, new RangeRequest { Consistency = consistency }, token);
 
-    /// <summary>Reads all keys under the folder's prefix.</summary>
     /// <param name="template">
     /// A template for the request, which supplies the consistency options. Its table and key range are ignored.
     /// </param>

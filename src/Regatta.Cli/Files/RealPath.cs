@@ -6,7 +6,7 @@ namespace Regatta.Cli.Files;
 /// </summary>
 internal static class RealPath
 {
-    /// <summary>The maximum number of symbolic links to follow, the same as on Linux.</summary>
+    /// <summary>The same limit as on Linux.</summary>
     private const int MaxLinks = 40;
 
     /// <returns>A full path that contains no link; null if the path does not exist, or its links form a loop.</returns>

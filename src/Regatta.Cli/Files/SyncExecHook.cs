@@ -5,7 +5,6 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>Runs the shell command that the user passed to <c>regatta sync --exec</c>.</summary>
 internal sealed class SyncExecHook(string command, TimeSpan timeout, TimeProvider clock)
 {
     /// <exception cref="CommandException">The command failed or timed out.</exception>

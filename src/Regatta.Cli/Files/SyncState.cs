@@ -14,7 +14,6 @@ namespace Regatta.Cli.Files;
 /// <param name="ExecPending">True if the --exec command has not yet succeeded for this version of the files.</param>
 internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
 {
-    /// <summary>Reads the state from a JSON file.</summary>
     /// <exception cref="CommandException">The file is missing or damaged.</exception>
     public static SyncState Load(string path, string syncedDirectory)
     {

@@ -23,18 +23,14 @@ internal sealed class SyncedDirectory : IDisposable
     public const string DataLinkName = "..data";
 
     /// <summary>
-    /// The name of the subdirectory that holds the lock file and each snapshot's <see cref="SyncState"/> file. These are stored separately
-    /// so that a snapshot contains only the synced files.
+    /// Holds the lock file and each snapshot's <see cref="SyncState"/>, so that a snapshot contains only the synced files.
     /// </summary>
     private const string StateDirectoryName = "..regatta";
 
     private const string LockFileName = "..lock";
     private const string TempLinkName = "..data_tmp";
 
-    /// <summary>
-    /// The maximum number of files to fsync individually. For more files, syncing the whole file system is faster, even though that also
-    /// flushes other programs' data.
-    /// </summary>
+    /// <summary>For more files, syncing the whole file system is faster, even though that also flushes other programs' data.</summary>
     private const int MaxIndividualFsyncs = 100;
 
     private readonly TimeProvider _clock;

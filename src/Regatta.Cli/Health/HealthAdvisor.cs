@@ -13,7 +13,6 @@ internal sealed class HealthAdvisor(SuggestedConnectionFlags hints)
 {
     private const string RecheckCommand = "status --wait 1m";
 
-    /// <summary>Returns advice for a health check finding, and a command for the user to run next.</summary>
     /// <param name="isLocalSite">True if the finding is about the site that the CLI is connected to.</param>
     /// <param name="leaderSite">The leader site's health report, or null if the leader site is unknown.</param>
     public (string Advice, string Command) GetAdvice(HealthFinding finding, SiteReport site, bool isLocalSite, SiteReport? leaderSite)

@@ -51,7 +51,6 @@ internal sealed record SiteStatusView(SiteReport Report, bool IsLocal)
         : null;
 }
 
-/// <summary>The result of a health check, with its sites and findings sorted for display. All output formats use it.</summary>
 internal sealed class HealthStatusView
 {
     public HealthStatusView(HealthResponse health, HealthAdvisor advisor)

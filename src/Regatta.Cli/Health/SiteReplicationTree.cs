@@ -3,7 +3,6 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>One row of the printed replication tree: a site and its position in the tree.</summary>
 /// <param name="Depth">The number of relay sites between this site and the leader site.</param>
 /// <param name="DownstreamCount">The number of sites that replicate through this site, directly or indirectly.</param>
 internal sealed record SiteTreeRow(SiteStatusView Site, int Depth, int DownstreamCount);

@@ -9,7 +9,6 @@ using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 
 namespace Regatta.Cli.Health;
 
-/// <summary><c>regatta status</c>: says whether all sites are healthy, and what to do if they are not.</summary>
 internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor, bool showAll, string[] sites)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
@@ -45,9 +44,7 @@ internal sealed class StatusCommand(CommandInvocation run, HealthAdvisor advisor
 
     private static bool IsUnavailable(RegattaException e) => e.Kind is FailureKind.Unreachable or FailureKind.TimedOut;
 
-    /// <summary>
-    /// Returns true if the health check found a problem that might go away if we wait. That is any problem except a missing permission.
-    /// </summary>
+    /// <summary>Any problem except a missing permission might go away if we wait.</summary>
     private static bool HasTransientFindings(HealthResponse health) =>
         health.Sites.SelectMany(static site => site.Findings).Any(static finding => finding.Kind != HealthFinding.Types.Kind.NotPermitted);
 

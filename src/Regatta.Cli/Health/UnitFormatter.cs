@@ -6,7 +6,7 @@ internal static class UnitFormatter
 {
     public static string FormatCount(long count, string noun) => $"{count} {noun}{(count == 1 ? "" : "s")}";
 
-    /// <summary>Formats a duration. Rounds up, so that an upper bound such as staleness is never understated.</summary>
+    /// <summary>Rounds up, so that an upper bound such as staleness is never understated.</summary>
     public static string FormatDuration(ulong milliseconds) => (milliseconds / 1000.0) switch
     {
         < 1 => $"{milliseconds}ms",

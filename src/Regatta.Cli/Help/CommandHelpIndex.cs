@@ -122,7 +122,6 @@ internal static class CommandHelpIndex
         entry => entry.CommandPath == GetPath(command))
         ?? throw new KeyNotFoundException($"{nameof(CommandHelpIndex)} lacks {command.FullName()}");
 
-    /// <summary>The help entry for one command: its name, summary and usage examples.</summary>
     /// <param name="ExampleArguments">One string per example, containing the arguments that follow the command's name.</param>
     internal sealed record CommandHelpEntry(string CommandPath, string Summary, params string[] ExampleArguments)
     {

@@ -23,8 +23,7 @@ internal sealed class HelpWriter(TextWriter output)
         WriteRows(rows, Math.Min(MaxNameWidth, rows.Max(static row => row.Name.Length)));
     }
 
-    /// <summary>Writes names and their descriptions in two columns.</summary>
-    /// <param name="nameWidth">The width of the name column. A longer name gets a line of its own.</param>
+    /// <param name="nameWidth">A longer name gets a line of its own.</param>
     public void WriteRows(IEnumerable<(string Name, string Text)> rows, int nameWidth)
     {
         foreach ((string name, string text) in rows)

@@ -12,7 +12,6 @@ namespace Regatta.Cli.Imports;
 /// Sends read-only calls to an etcd cluster. It handles deadlines, login and failover between members, and throws
 /// <see cref="EtcdException"/> if a call fails. Thread-safe.
 /// </summary>
-/// <param name="options">The endpoints, certificates, timeout and clock.</param>
 /// <param name="credentials">The etcd user and password, or null if etcd needs none.</param>
 internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest? credentials) : IDisposable
 {

@@ -28,10 +28,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
 
     private const int MaxCopyAttempts = 3;
 
-    /// <summary>
-    /// The number of consecutive failures after which the command gives up. The limit does not apply while the command is following etcd's
-    /// live changes.
-    /// </summary>
+    /// <summary>Counts consecutive failures. The limit does not apply while the command is following etcd's live changes.</summary>
     private const int MaxRetries = 60;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
@@ -218,7 +215,6 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         return null;
     }
 
-    /// <summary>Applies etcd's changes until the table reaches the given revision, or the import is finished.</summary>
     private async Task<ImportStatus> CatchUpAsync(ImportStatus status, long targetRevision, CancellationToken token)
     {
         while (status.Revision < targetRevision && status.FinishedRevision == 0)

@@ -16,10 +16,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
     private const int TargetPageBytes = 4 << 20;
     private const int InitialPageKeys = 100;
 
-    /// <summary>
-    /// The maximum number of keys per range request. It is high because each request is expensive: etcd counts all remaining keys in the
-    /// range every time.
-    /// </summary>
+    /// <summary>High, because each request is expensive: etcd counts all remaining keys in the range every time.</summary>
     private const int MaxPageKeys = 10_000;
 
     /// <summary>Once a batch of changes reaches this size, it ends at the next revision boundary.</summary>
@@ -31,7 +28,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
 
     private ulong? _clusterId;
 
-    /// <summary>A name that identifies the etcd cluster. Only valid after the first call to <see cref="GetRevisionAsync"/>.</summary>
+    /// <summary>Only valid after the first call to <see cref="GetRevisionAsync"/>.</summary>
     public string SourceName => $"etcd cluster {_clusterId:x}";
 
     /// <summary>Gets etcd's current revision with a linearizable read.</summary>
@@ -90,7 +87,6 @@ internal sealed class EtcdReader(EtcdConnection etcd)
     /// <summary>
     /// Yields the changes with <c>after &lt; revision &lt;= until</c> in batches. No revision is skipped or split across batches.
     /// </summary>
-    /// <param name="prevKv">Whether each event includes the previous key-value pair.</param>
     public async IAsyncEnumerable<IReadOnlyList<Event>> ReadChangesAsync(
         long after, long until, bool prevKv, [EnumeratorCancellation] CancellationToken token)
     {

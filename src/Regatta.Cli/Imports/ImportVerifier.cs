@@ -27,7 +27,6 @@ internal sealed class ImportVerifier(EtcdReader etcd, RegattaClient client, stri
     };
 
     /// <summary>Compares the table with etcd at the table's newest revision: keys, values, revisions, versions and leases.</summary>
-    /// <param name="maxKeys">The maximum number of keys to compare.</param>
     /// <returns>That revision, and the number of keys that were compared.</returns>
     /// <exception cref="CommandException">The table differs from etcd.</exception>
     public async Task<(long Revision, long Keys)> CompareAsync(long maxKeys, CancellationToken token)

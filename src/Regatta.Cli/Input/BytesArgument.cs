@@ -14,9 +14,7 @@ internal static class BytesArgument
     public static Flag CreateEscapedOption() =>
         new("--escaped", "Interpret the escape sequences \\n \\t \\r \\\\ and \\xNN in keys, prefixes and values, as used in the output.");
 
-    /// <param name="text">The argument.</param>
     /// <param name="argumentName">The argument's name, for error messages.</param>
-    /// <param name="escaped">Whether --escaped was given.</param>
     /// <exception cref="CommandException">The text is not UTF-8, or has an invalid escape sequence.</exception>
     public static ByteString Parse(string text, string argumentName, bool escaped)
     {

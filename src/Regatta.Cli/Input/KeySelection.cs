@@ -2,7 +2,6 @@ using Google.Protobuf;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>The key or range of keys that a command operates on: [Key, RangeEnd) as in etcd. An empty RangeEnd selects only Key.</summary>
 internal readonly record struct KeySelection(ByteString Key, ByteString RangeEnd)
 {
     private static readonly ByteString ZeroKey = ByteString.CopyFrom(0);

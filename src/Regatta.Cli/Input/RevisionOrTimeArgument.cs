@@ -4,7 +4,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Parses the value of <c>--to</c>: a revision, a time, or a duration before now.</summary>
 internal static class RevisionOrTimeArgument
 {
     /// <summary>Parses a revision (<c>1234</c>), a time (<c>2026-12-24T18:00:00Z</c>) or a duration before now (<c>90m</c>).</summary>

@@ -20,9 +20,6 @@ internal static class ConsoleLoggingSetup
         console.QueueFullMode = ConsoleLoggerQueueFullMode.DropWrite;
     };
 
-    /// <param name="node">Supplies the log format.</param>
-    /// <param name="settings">Supplies the minimum log level.</param>
-    /// <param name="context">Tells whether there is a terminal and whether colours are allowed.</param>
     /// <param name="suppressWarnings">
     /// Called for each warning; returns true to drop it. Only used if the log level is exactly Warning.
     /// </param>

@@ -47,7 +47,6 @@ internal sealed class InProcessNodes : IAsyncDisposable
     public static string GetDisplayName(NodeOptions options, int nodeCount) =>
         nodeCount == 1 ? "the node" : options.NodeName is { Length: > 0 } name ? $"node {name}" : $"node {options.RaftNodeId}";
 
-    /// <summary>Stops all nodes concurrently.</summary>
     /// <returns>The reason why each node stopped, in the same order as <c>All</c>.</returns>
     public async Task<NodeExit[]> StopAsync()
     {
@@ -65,8 +64,7 @@ internal sealed class InProcessNodes : IAsyncDisposable
             All.Where(static node => node.IsKilled).Select(static node => node.Node.StopAsync(new CancellationToken(canceled: true))));
     }
 
-    /// <summary>Restarts the killed nodes that match the predicate.</summary>
-    /// <exception cref="NodeStartException">One of them cannot start. In that case, they all stay down.</exception>
+    /// <exception cref="NodeStartException">One of the nodes cannot start. In that case, they all stay down.</exception>
     public async Task RestartAsync(Func<NodeOptions, bool> predicate, CancellationToken stop)
     {
         NodeOptions[] killed = [.. All.Where(static node => node.IsKilled).Select(static node => node.Options).Where(predicate)];

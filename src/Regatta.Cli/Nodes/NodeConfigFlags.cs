@@ -6,7 +6,6 @@ using Regatta.Node.Options;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>Adds a command-line flag for each node option to a command, and reads the flags that the user has set.</summary>
 internal sealed class NodeConfigFlags
 {
     /// <summary>The options that --help lists: those needed to run secure sites with backups. Keep this to at most 20.</summary>

@@ -10,7 +10,6 @@ using Regatta.Server.Options;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>Runs nodes in the foreground: starts them, prints their addresses, waits for a signal or a failure, and stops them.</summary>
 internal static class NodeRunner
 {
     /// <summary>The line printed once all nodes are ready. Scripts wait for it.</summary>
@@ -29,10 +28,8 @@ internal static class NodeRunner
     private const int ReadyPollsBeforeWarning = 15;
 
     /// <param name="options">The options of each node. Logging and telemetry for the whole process use the first node's options.</param>
-    /// <param name="context">Provides the output streams and the environment.</param>
     /// <param name="supervisor">Work to run alongside the nodes, or null for none.</param>
     /// <param name="readSettings">Reads the only node's settings again at a SIGHUP. Null if they cannot change.</param>
-    /// <param name="stop">Cancelled to stop the nodes.</param>
     /// <returns>0 after a requested stop, 1 if a node could not start or failed.</returns>
     public static async Task<int> RunAsync(
         IReadOnlyList<NodeOptions> options, CommandContext context, NodeRunnerHooks? supervisor, Func<EffectiveSettings>? readSettings,

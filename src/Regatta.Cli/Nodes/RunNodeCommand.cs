@@ -7,7 +7,6 @@ using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary><c>regatta leader</c> and <c>regatta follower</c>: run one node in the foreground.</summary>
 internal static class RunNodeCommand
 {
     public const string LeaderCommandName = "leader";
@@ -17,10 +16,7 @@ internal static class RunNodeCommand
     private const string PrecedenceHelp =
         "In order of precedence, settings come from flags, environment variables, the configuration file and defaults.";
 
-    /// <summary>
-    /// Creates the command with only its name and description. This avoids the slow load of the server assembly, which is needed to build
-    /// the command's options.
-    /// </summary>
+    /// <summary>Avoids the slow load of the server assembly, which is needed to build the command's options.</summary>
     public static Command CreateWithoutOptions(string name) => new(name, name == LeaderCommandName
         ? "Run a node of the leader site in the foreground until it receives Ctrl-C or SIGTERM. " + PrecedenceHelp
         : "Run a node of a follower site in the foreground until it receives Ctrl-C or SIGTERM. The node replicates from the leader site "

@@ -17,8 +17,6 @@ internal sealed partial class SettingsReloader : IAsyncDisposable
     private readonly ILogger _logger;
     private readonly Task _reloadTask;
 
-    /// <param name="readSettings">Reads the node's settings from all their sources.</param>
-    /// <param name="startupOptions">The options that the node started with.</param>
     public SettingsReloader(
         SighupListener sighup, Func<EffectiveSettings> readSettings, NodeOptions startupOptions, ReloadableSettings settings,
         ILogger logger)

@@ -8,7 +8,6 @@ using Regatta.Node.Options;
 
 namespace Regatta.Cli.Nodes;
 
-/// <summary>Sends the traces and metrics of this process's nodes to an OpenTelemetry collector.</summary>
 internal sealed class TelemetryExporter : IDisposable
 {
     private readonly TracerProvider _traces;
@@ -32,7 +31,6 @@ internal sealed class TelemetryExporter : IDisposable
             .Build();
     }
 
-    /// <summary>Starts exporting telemetry if the node has a collector configured.</summary>
     /// <returns>Null if no collector is configured. Disposing the result flushes pending data, which can take seconds.</returns>
     public static TelemetryExporter? StartIfConfigured(NodeOptions options) =>
         options.TelemetryEndpoint is { } collector ? new TelemetryExporter(options, collector) : null;

@@ -8,7 +8,6 @@ internal static class AlignedColumnFormatter
 {
     private const int ColumnGap = 3;
 
-    /// <param name="headings">The heading of each column.</param>
     /// <param name="rows">The cells of each row, which must not contain line breaks. Long rows are left for the terminal to wrap.</param>
     public static string Render(IReadOnlyList<string> headings, IEnumerable<IReadOnlyList<string>> rows)
     {

@@ -29,7 +29,7 @@ internal sealed class BufferedOutput(Stream stream) : IBufferWriter<byte>
             this.Write("\n"u8);
     }
 
-    /// <summary>Flushes the buffer to the stream if it holds at least 64 KiB. Call this after writing each complete record.</summary>
+    /// <summary>Call this after writing each complete record.</summary>
     public ValueTask FlushIfFullAsync(CancellationToken token) =>
         _buffer.WrittenCount < BufferBytes ? ValueTask.CompletedTask : FlushAsync(token);
 

@@ -34,7 +34,6 @@ internal static class ByteEscaping
         return text.Length <= maxLength && bytes.Length <= 4 * (maxLength + 1) ? text : TruncateAtRuneBoundary(text, maxLength - 3) + "...";
     }
 
-    /// <summary>Converts escaped text back to bytes.</summary>
     /// <returns>False if a backslash is not followed by n, t, r, \, ", ' or xNN.</returns>
     public static bool TryParse(string text, out byte[] bytes, out string? error)
     {
@@ -101,8 +100,7 @@ internal static class ByteEscaping
         }
     }
 
-    // These characters are unsafe to print. Terminals interpret control characters, and format characters such as direction overrides can
-    // disguise text.
+    // Terminals interpret control characters, and format characters such as direction overrides can disguise text.
     private static bool IsUnsafeToPrint(Rune rune) => Rune.GetUnicodeCategory(rune)
         is UnicodeCategory.Control or UnicodeCategory.Format or UnicodeCategory.LineSeparator or UnicodeCategory.ParagraphSeparator;
 

@@ -14,9 +14,6 @@ namespace Regatta.Cli.Output;
 /// </remarks>
 internal static class JsonBytesWriter
 {
-    /// <summary>
-    /// Writes a JSON field: <c>"name":"text"</c> if the bytes are valid UTF-8, or else <c>"name_b64":"..."</c> with the bytes in base64.
-    /// </summary>
     public static void WriteField(IBufferWriter<byte> output, ReadOnlySpan<byte> name, ReadOnlySpan<byte> bytes)
     {
         bool isText = Utf8.IsValid(bytes);
@@ -29,8 +26,6 @@ internal static class JsonBytesWriter
             WriteBase64(output, bytes);
     }
 
-    /// <summary>Writes text as a quoted and escaped JSON string.</summary>
-    /// <param name="output">The buffer to write to.</param>
     /// <param name="text">The text, which must be valid UTF-8.</param>
     public static void WriteString(IBufferWriter<byte> output, ReadOnlySpan<byte> text)
     {

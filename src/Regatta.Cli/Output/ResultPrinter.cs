@@ -64,7 +64,6 @@ internal static class ResultPrinter
         }
     }
 
-    /// <summary>Returns the cell for a key's value. Long values are truncated in the table format.</summary>
     public static ByteString? TruncateValue(ByteString? value, OutputFormat format)
     {
         if (format != OutputFormat.Table || value is not { Length: > MaxValueDisplayLength })

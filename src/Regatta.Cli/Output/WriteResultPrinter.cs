@@ -5,8 +5,6 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Output;
 
-/// <summary>Prints the result of a put or a delete.</summary>
-/// <param name="Header">The reply's header.</param>
 /// <param name="DeletedCount">Number of deleted keys; null if it was not requested.</param>
 /// <param name="PrevKvs">The replaced or deleted pairs, if they were requested.</param>
 internal sealed record WriteResultPrinter(ResponseHeader? Header, long? DeletedCount, IReadOnlyCollection<KeyValue> PrevKvs)

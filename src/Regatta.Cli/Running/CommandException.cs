@@ -1,6 +1,5 @@
 namespace Regatta.Cli.Running;
 
-/// <summary>An expected error: ends a command with an exit code and a message for the user.</summary>
 internal class CommandException(int exitCode, string message, string hint = "") : Exception(message)
 {
     public int ExitCode { get; } = exitCode;

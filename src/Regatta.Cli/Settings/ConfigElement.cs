@@ -1,6 +1,5 @@
 namespace Regatta.Cli.Settings;
 
-/// <summary>An element of a parsed YAML or JSON configuration file: a scalar, a list or a map.</summary>
 /// <param name="SourceLocation">Where the value is written, for error messages: the file, and the line if known.</param>
 internal abstract record ConfigElement(string SourceLocation)
 {
@@ -8,8 +7,6 @@ internal abstract record ConfigElement(string SourceLocation)
     public long Line { get; init; }
 }
 
-/// <summary>A single value in a configuration file, as opposed to a list or map.</summary>
-/// <param name="SourceLocation">Where the value is written, for error messages: the file, and the line if known.</param>
 /// <param name="Text">The value as text; null if the key has no value.</param>
 internal sealed record ConfigScalar(string SourceLocation, string? Text) : ConfigElement(SourceLocation);
 

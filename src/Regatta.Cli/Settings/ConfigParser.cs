@@ -23,7 +23,7 @@ internal static partial class ConfigParser
 
     public static bool IsYaml(string path) => Path.GetExtension(path).ToUpperInvariant() is ".YAML" or ".YML";
 
-    /// <summary>Parses JSON. Comments and trailing commas are allowed, as in .NET's appsettings.json.</summary>
+    /// <summary>Comments and trailing commas are allowed, as in .NET's appsettings.json.</summary>
     /// <exception cref="FormatException">The text is not JSON; the message contains the position.</exception>
     public static JsonElement ParseJson(string path, string text, bool allowDuplicateKeys)
     {
@@ -104,7 +104,6 @@ internal static partial class ConfigParser
         }
     }
 
-    /// <summary>Converts a YAML node and its children to a <c>ConfigElement</c>.</summary>
     /// <param name="start">The position to report in errors. For a value in a map, this is the position of its key.</param>
     private static ConfigElement FromYaml(string path, YamlNode node, Mark start)
     {

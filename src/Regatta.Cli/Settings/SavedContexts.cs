@@ -78,7 +78,6 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
     public IEnumerable<KeyValuePair<string, SavedContext>> WithDevSites(IReadOnlyDictionary<string, string> environment) =>
         All.UnionBy(DevManifest.Load(DevManifest.GetDefaultDirectory(environment))?.Contexts ?? [], static context => context.Key);
 
-    /// <summary>Looks up a context by name.</summary>
     /// <param name="name">The context's name, or empty for the current context, if any.</param>
     /// <exception cref="CommandException">No context has that name.</exception>
     public SavedContext Find(string name, IReadOnlyDictionary<string, string> environment)
@@ -96,7 +95,7 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
                 "run `regatta context list` to see your contexts");
     }
 
-    /// <summary>The directory for the user's settings. Need not exist.</summary>
+    /// <summary>Need not exist.</summary>
     public static string GetConfigDirectory(IReadOnlyDictionary<string, string> environment)
     {
         string? directory = environment.GetValueOrDefault("XDG_CONFIG_HOME");

@@ -15,7 +15,7 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
 {
     public required string IdToken { get; init; }
 
-    /// <summary>Used to renew the ID token. Null if the issuer provided none.</summary>
+    /// <summary>Null if the issuer provided none.</summary>
     public string? RefreshToken { get; init; }
 
     /// <summary>When the ID token expires, by this machine's clock, which may differ from the issuer's.</summary>

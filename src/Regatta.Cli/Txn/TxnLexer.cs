@@ -11,8 +11,6 @@ internal static class TxnLexer
 {
     private const string OperatorChars = "(),=!<>";
 
-    /// <summary>Splits a line into tokens.</summary>
-    /// <param name="line">One line of transaction input.</param>
     /// <param name="splitOperators">
     /// True to treat parentheses, commas and comparison operators as separate tokens, as needed for a transaction's conditions. If false,
     /// only whitespace separates tokens.

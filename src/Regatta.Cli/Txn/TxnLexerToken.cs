@@ -2,7 +2,6 @@ using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Txn;
 
-/// <summary>One token of a line of <c>kv txn</c> input, as <c>TxnLexer</c> splits it.</summary>
 /// <param name="Bytes">The token as a key or value, with escapes decoded.</param>
 /// <param name="Text">The token as text, for matching keywords, options and numbers.</param>
 /// <param name="IsQuoted">Whether the token was in quotes; if so, it is never taken for an option or an operator.</param>

@@ -12,8 +12,6 @@ internal static class TxnParser
 {
     private static readonly string[] Headings = ["compares:", "success:", "failure:"];
 
-    /// <param name="text">The whole transaction.</param>
-    /// <param name="table">The transaction's table.</param>
     /// <exception cref="CommandException">The text is invalid; the message contains the line.</exception>
     public static TxnRequest Parse(string text, string table)
     {

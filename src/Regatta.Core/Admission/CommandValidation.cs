@@ -28,7 +28,7 @@ public static class CommandValidation
         _ => null,
     };
 
-    /// <summary>Checks the length of a read's key and range end. This is the last of the three validation steps.</summary>
+    /// <summary>Validation step 3 for reads.</summary>
     public static RequestViolation? CheckLimits(in RangeQuery query, Limits limits) => CheckRangeLength(query.Keys, limits);
 
     /// <summary>

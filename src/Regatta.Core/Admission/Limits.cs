@@ -13,8 +13,8 @@ namespace Regatta.Core.Admission;
 public sealed record Limits(int MaxKeyBytes, int MaxValueBytes, int MaxRequestBytes, int MaxTxnOperations)
 {
     /// <summary>
-    /// The default limits. The key, value and request sizes are the same as in Go Regatta (jamf/regatta). The limit of 10,000 operations is
-    /// our addition: it keeps a transaction from blocking its table for more than a few tens of milliseconds.
+    /// The sizes are the same as in Go Regatta (jamf/regatta). The limit on operations is our addition: it keeps a transaction from
+    /// blocking its table for more than a few tens of milliseconds.
     /// </summary>
     public static Limits Default { get; } =
         new(MaxKeyBytes: 1024, MaxValueBytes: 2 << 20, MaxRequestBytes: 4 << 20, MaxTxnOperations: 10_000);

@@ -6,7 +6,6 @@ namespace Regatta.Core.Admission;
 /// Counts the keys in ranges up to a limit, to find out whether they are too many to handle in one step. Large keys and values count
 /// several times. Not thread-safe. The view must stay open while this object is in use.
 /// </summary>
-/// <param name="view">The table.</param>
 /// <param name="ranges">Ranges that do not overlap.</param>
 /// <param name="maxKeys">The count ends once it exceeds this.</param>
 public sealed class RangeCostEstimator(ITableView view, IReadOnlyList<KeyRange> ranges, long maxKeys) : IDisposable

@@ -1,6 +1,5 @@
 namespace Regatta.Core.Admission;
 
-/// <summary>The reason why a request is invalid.</summary>
 /// <param name="Reason">The error message for the client. It matches Go Regatta's message for the same error, if there is one.</param>
 public readonly record struct RequestViolation(ViolationKind Kind, string Reason)
 {

@@ -23,7 +23,6 @@ public sealed class TxnCostEstimator : IDisposable
     private RangeScan? _scan;
     private long _remainingBytes = MaxScanBytes;
 
-    /// <summary>Prepares to estimate a transaction's cost. Call <c>Advance</c> to compute the estimate.</summary>
     /// <param name="pageBytes">
     /// The maximum size of the records in the transaction's response, in bytes. Pass the same limit that will be used to apply the
     /// transaction.
@@ -41,7 +40,7 @@ public sealed class TxnCostEstimator : IDisposable
         ];
     }
 
-    /// <summary>Whether the transaction is too expensive. Valid after <see cref="Advance"/> has returned true.</summary>
+    /// <summary>Valid after <see cref="Advance"/> has returned true.</summary>
     public bool IsTooLarge => _remainingBytes <= 0;
 
     /// <summary>The size of the records that the range reads of etcd's API have found so far.</summary>
@@ -54,10 +53,7 @@ public sealed class TxnCostEstimator : IDisposable
     /// </summary>
     internal static ScanBudget ScanBudgetAtApply => new(2 * MaxScanBytes);
 
-    /// <summary>
-    /// Whether the transaction's cost must be estimated. Returns false if it reads only single keys, and so few of them that it cannot
-    /// exceed the cost limit.
-    /// </summary>
+    /// <summary>False if the transaction reads only single keys, and so few that it cannot exceed the cost limit.</summary>
     public static bool NeedsEstimate(TxnCommand txn, Limits limits)
     {
         ArgumentNullException.ThrowIfNull(txn);
@@ -111,9 +107,7 @@ public sealed class TxnCostEstimator : IDisposable
         return branch.OfType<TxnOp.Range>().Select(range => new PlannedRead(TableQueries.ToQuery(range), budget));
     }
 
-    /// <summary>
-    /// Returns the transaction's range reads that use etcd's API. Their page size is unlimited, because etcd responses are not paged.
-    /// </summary>
+    /// <summary>The page size is unlimited, because etcd responses are not paged.</summary>
     private IEnumerable<PlannedRead> PlanEtcdRanges(TxnCommand txn) => txn.Operations.OfType<TxnOp.Select>().Select(
         select => new PlannedRead(
             new RangeQuery(select.Selection.Keys, 0, select.Selection.KeysOnly, select.Selection.CountOnly), _etcdRangeBudget));

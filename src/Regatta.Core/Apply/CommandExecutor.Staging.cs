@@ -1,6 +1,5 @@
 namespace Regatta.Core.Apply;
 
-// The part of CommandExecutor that applies the commands of staged releases.
 internal sealed partial class CommandExecutor
 {
     public StagedRevisionScheme Staging { get; private set; }

@@ -31,7 +31,6 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     private long _saveValuesBeforeRevision;
     private bool _keepsHistory;
 
-    /// <summary>True while applying commands that were replicated from another site.</summary>
     private bool _isApplyingReplicated;
 
     public LeaseIndex Leases { get; } = new();
@@ -54,12 +53,10 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     public SiteEpoch Epoch { get; private set; }
 
-    /// <summary>The compaction revision. Reads at older revisions are refused. See <see cref="CompactCommand"/>.</summary>
     public long CompactRevision { get; private set; }
 
     public HistoryBreak Break { get; private set; }
 
-    /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
     public bool IsRetiring { get; private set; }
 
     public (long Index, long Term) CurrentEntry { private get; set; }
@@ -70,12 +67,10 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
 
     private ITableBatch Batch => _batch ?? throw new InvalidOperationException("No step is being applied.");
 
-    /// <summary>Prepares to execute commands into a new write batch, starting from the given applied state.</summary>
     /// <param name="saveValuesBefore">
     /// Values written before this revision are copied to the changelog when they are overwritten or deleted, because their original
     /// changelog records might soon be compacted.
     /// </param>
-    /// <param name="keepsHistory">Whether the store supports reads at past revisions.</param>
     public void Begin(ITableView stored, ITableBatch batch, in AppliedState applied, long saveValuesBefore, bool keepsHistory)
     {
         _saveValuesBeforeRevision = saveValuesBefore;
@@ -93,7 +88,7 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         Chain = applied.Revision == 0 ? ChainHash.Seed(applied.Incarnation) : applied.Chain;
     }
 
-    /// <summary>Updates the cache of recently written keys' metadata. Call this after the batch has been written to the store.</summary>
+    /// <summary>Call this after the batch has been written to the store.</summary>
     public void OnWritten() => view.OnWritten();
 
     /// <summary>Releases the batch and the pending writes, whether or not they were written to the store.</summary>
@@ -317,7 +312,6 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
     private TxnOpResult.Txn ExecuteNested(ChosenTxnBranch branch, PageBudget? budget, ref ScanBudget work) =>
         new(branch.Succeeded, ExecuteOps(branch, budget, ref work));
 
-    /// <summary>Executes one operation of a transaction.</summary>
     /// <param name="budget">The space left in the response. Null if no caller is waiting, in which case no result is created.</param>
     /// <param name="work">How much more data the transaction's range reads may scan. Writes are not limited.</param>
     private TxnOpResult? ExecuteOp(TxnOp operation, PageBudget? budget, ref ScanBudget work)
@@ -470,11 +464,10 @@ internal sealed partial class CommandExecutor(WriteOverlayView view, int pageByt
         ? new KeyRecord(key.ToArray(), header, value)
         : null;
 
-    /// <summary>The outcome of a delete: the number of deleted keys and their previous records.</summary>
     /// <param name="Previous">Empty unless requested.</param>
     private readonly record struct DeletedRecords(long Count, ImmutableArray<KeyRecord> Previous)
     {
-        /// <summary>The deleted count for the response. As in Go Regatta, it is 0 unless the request set Count or PrevKv.</summary>
+        /// <summary>As in Go Regatta, the count is 0 unless the request set Count or PrevKv.</summary>
         public long GetReportedCount(bool wantPrevious, bool wantCount) => wantPrevious || wantCount ? Count : 0;
     }
 }

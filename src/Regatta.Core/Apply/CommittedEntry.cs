@@ -1,6 +1,5 @@
 namespace Regatta.Core.Apply;
 
-/// <summary>A committed Raft entry to apply to a table.</summary>
 /// <param name="Payload">
 /// The commands, encoded by <c>EntryWriter</c>. Empty for a new leader's no-op entry and for configuration entries.
 /// </param>

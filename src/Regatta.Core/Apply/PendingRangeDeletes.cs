@@ -1,8 +1,7 @@
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// Tracks the key ranges deleted by commands that have been applied but not yet written to the store. The ranges are disjoint and sorted. A
-/// range delete is stored as one range, no matter how many keys it removes.
+/// Tracks the key ranges deleted by commands that have been applied but not yet written to the store. The ranges are disjoint and sorted.
 /// </summary>
 internal sealed class PendingRangeDeletes
 {

@@ -2,14 +2,12 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Core.Apply;
 
-/// <summary>The latest put or delete of one key, applied but not yet written to the store.</summary>
 internal struct PendingRecord
 {
     public ReadOnlyMemory<byte> Key;
     public ReadOnlyMemory<byte> Value;
     public RecordHeader Header;
 
-    /// <summary>False if the key's latest pending write is a delete.</summary>
     public bool Exists;
 }
 
@@ -52,9 +50,6 @@ internal sealed class PendingWrites
 
     public int Count => _count;
 
-    /// <summary>
-    /// Returns the index of the key's pending record. If there is none, adds one and sets <paramref name="existed"/> to false.
-    /// </summary>
     public int GetOrAddSlot(ReadOnlyMemory<byte> key, out bool existed)
     {
         ref int slot = ref CollectionsMarshal.GetValueRefOrAddDefault(_slotsByKey, key, out existed);
@@ -75,7 +70,7 @@ internal sealed class PendingWrites
         return _count > 0 && _slotsBySpan.TryGetValue(key, out slot);
     }
 
-    /// <summary>The pending record at an index. The reference is valid until the next call to <see cref="GetOrAddSlot"/>.</summary>
+    /// <summary>The reference is valid until the next call to <see cref="GetOrAddSlot"/>.</summary>
     public ref PendingRecord this[int slot] => ref _records[slot];
 
     /// <summary>

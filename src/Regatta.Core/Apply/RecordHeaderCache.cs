@@ -3,8 +3,8 @@ using System.Runtime.CompilerServices;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// Caches the headers (revisions, version and lease) of a table's recently written keys. Every put needs the key's previous header, and
-/// looking it up in the store is slow if that causes CPU cache misses. See docs/design/decisions/0010.
+/// Every put needs the key's previous header, and looking it up in the store is slow if that causes CPU cache misses. See
+/// docs/design/decisions/0010.
 /// </summary>
 /// <remarks>
 /// Each table has its own instance, but all instances share one pool of memory. The pool grows on demand to 13 MiB, enough for 131,072 keys
@@ -24,10 +24,7 @@ internal sealed class RecordHeaderCache
     private static readonly Lock[] Locks = [.. Enumerable.Range(0, StripeCount).Select(static _ => new Lock())];
     private static long _lastTableTag;
 
-    /// <summary>
-    /// The tag that marks this table's entries in the shared cache. Tags are never reused, so switching to a new tag invalidates all of the
-    /// table's entries.
-    /// </summary>
+    /// <summary>Tags are never reused, so switching to a new tag invalidates all of the table's entries.</summary>
     private long _tableTag = NextTableTag();
 
     public bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header)
@@ -109,7 +106,6 @@ internal sealed class RecordHeaderCache
 
     private int GetSetIndex(ReadOnlySpan<byte> key) => (KeyComparer.Instance.GetHashCode(key) + (int)_tableTag) & int.MaxValue;
 
-    /// <returns>The key's slot, or a null reference if the key is not cached.</returns>
     private ref Slot Find(int set, ReadOnlySpan<byte> key)
     {
         Span<Slot> slots = SlotsOf(set);
@@ -123,10 +119,10 @@ internal sealed class RecordHeaderCache
         return ref Unsafe.NullRef<Slot>();
     }
 
-    /// <summary>One cache entry. It holds no references, so the garbage collector does not scan the slots.</summary>
+    /// <summary>Holds no references, so the garbage collector does not scan the slots.</summary>
     private struct Slot
     {
-        /// <summary>Identifies the table that owns this cache entry (see <c>_tableTag</c>). It is 0 if the entry is unused.</summary>
+        /// <summary>0 if the slot is unused.</summary>
         public long TableTag;
         public RecordHeader Header;
         public byte KeyLength;

@@ -14,7 +14,7 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
 {
     private readonly CommandExecutor _executor = new(new WriteOverlayView(), pageBytes, siteId);
 
-    /// <summary>The applied state that this state machine last wrote to the store. Null before its first write.</summary>
+    /// <summary>Null before this state machine's first write.</summary>
     private AppliedState? _lastApplied;
 
     public TableStateMachine(ITableStore store, Guid siteId)
@@ -46,8 +46,6 @@ public sealed class TableStateMachine(ITableStore store, int pageBytes, Guid sit
             entries = entries[ApplyOneBatch(entries)..];
     }
 
-    /// <summary>Applies as many entries as fit in one atomic write.</summary>
-    /// <returns>The number of entries that were applied; at least one.</returns>
     private int ApplyOneBatch(ReadOnlySpan<CommittedEntry> entries)
     {
         AppliedState applied = store.Applied;

@@ -17,7 +17,7 @@ internal sealed class WriteOverlayView : ITableView
 
     public void Begin(ITableView stored) => _storedView = stored;
 
-    /// <summary>Updates the cache of recently written keys' metadata. Call this after the pending writes have reached the store.</summary>
+    /// <summary>Call this after the pending writes have reached the store.</summary>
     public void OnWritten()
     {
         if (!_deletedRanges.IsEmpty)
@@ -40,7 +40,6 @@ internal sealed class WriteOverlayView : ITableView
         _storedView = null;
     }
 
-    /// <summary>Adds a pending put at the current revision. Returns the key's new header (its revisions, version and lease).</summary>
     /// <param name="lease">The key's new lease, or 0 for none.</param>
     /// <param name="replaced">The header of the overwritten record, or default if the key is new.</param>
     public RecordHeader Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long lease, out RecordHeader replaced)
@@ -57,8 +56,6 @@ internal sealed class WriteOverlayView : ITableView
         return record.Header;
     }
 
-    /// <summary>Marks a key as deleted in this view. Returns false if the key did not exist.</summary>
-    /// <param name="replaced">The header of the deleted record.</param>
     public bool Delete(ReadOnlyMemory<byte> key, out RecordHeader replaced)
     {
         if (!TryGetHeader(key.Span, out replaced))
@@ -69,7 +66,7 @@ internal sealed class WriteOverlayView : ITableView
         return true;
     }
 
-    /// <summary>Marks all keys in a range as deleted in this view. Do not call this while a cursor is open.</summary>
+    /// <summary>Do not call this while a cursor is open.</summary>
     public void DeleteRange(KeyRange range)
     {
         _pending.Delete(range);
@@ -109,7 +106,7 @@ internal sealed class WriteOverlayView : ITableView
     public bool TryGetFromStore(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value) =>
         StoredView.TryGet(key, out header, out value);
 
-    /// <summary>Opens a cursor that includes the pending writes. Do not write to this view until the cursor is disposed.</summary>
+    /// <summary>Do not write to this view until the cursor is disposed.</summary>
     public ITableCursor Scan(KeyRange range) => _pending.Count == 0 && _deletedRanges.IsEmpty
         ? StoredView.Scan(range)
         : new OverlayCursor(StoredView, _pending, _deletedRanges, range);

@@ -68,16 +68,11 @@ public static class ChangeCodec
             : null;
     }
 
-    /// <summary>
-    /// Whether a changelog record passes the <c>parts</c> filter. Part 0, which holds the revision's changes, always passes. The filter
-    /// applies only to the extra records, which hold removed keys or old values.
-    /// </summary>
+    /// <summary>Part 0, which holds the revision's changes, always matches.</summary>
     public static bool MatchesFilter(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
         part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
 
-    /// <summary>
-    /// Decodes a changelog record that holds copies of overwritten or deleted values. Returns an empty array for any other kind of record.
-    /// </summary>
+    /// <summary>Returns an empty array for any other kind of changelog record.</summary>
     public static ImmutableArray<KeyRecord> ReadPreviousValues(ReadOnlyMemory<byte> part)
     {
         if (part.Span is not [PreviousValuesFormat, ..])
@@ -103,7 +98,6 @@ public static class ChangeCodec
         return CommandEncoding.ReadOrigin(ref reader);
     }
 
-    /// <summary>Decodes a changelog part that lists keys removed by a range delete.</summary>
     public static RemovedKeys ReadRemovedKeys(ReadOnlyMemory<byte> part)
     {
         ByteReader reader = Open(part, "Changelog part");
@@ -120,10 +114,6 @@ public static class ChangeCodec
     public static ChainHash ReadChainHash(ReadOnlyMemory<byte> record) =>
         ChainHash.ReadFrom(Open(record, "Changelog record").ReadFixed(ChainHash.Bytes));
 
-    /// <summary>
-    /// Whether the record's stored hash equals the hash computed from <paramref name="previous"/>, <paramref name="revision"/> and the
-    /// record's changes.
-    /// </summary>
     public static bool ContinuesChain(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
         ReadChainHash(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
 

@@ -38,7 +38,6 @@ public abstract record Change
 {
     private Change() { }
 
-    /// <summary>A key was created or overwritten.</summary>
     /// <param name="CreateRevision">The key's create revision after the put; for a new key, the revision of this change.</param>
     /// <param name="Version">The key's version after the put.</param>
     /// <param name="PrevModRevision">Mod revision of the replaced record; 0 for a new key.</param>
@@ -51,19 +50,15 @@ public abstract record Change
         /// <summary>The time to live of the key's lease, in seconds.</summary>
         public long LeaseTtl { get; init; }
 
-        /// <summary>The key's metadata after this put.</summary>
-        /// <param name="revision">The revision of the put.</param>
         public RecordHeader HeaderAt(long revision) => new(CreateRevision, revision, Version) { Lease = Lease };
     }
 
     /// <summary>An existing key was removed by a single-key delete.</summary>
-    /// <param name="PrevModRevision">The key's mod revision before it was deleted.</param>
     public sealed record Delete(ReadOnlyMemory<byte> Key, long PrevModRevision) : Change;
 
     /// <summary>
     /// A non-empty range was deleted. The deleted keys are stored separately, as <c>RemovedKeys</c> of the same revision.
     /// </summary>
-    /// <param name="DeletedCount">Number of deleted keys.</param>
     public sealed record DeleteRange(KeyRange Range, long DeletedCount) : Change;
 
     /// <summary>The leader site changed, which starts a new epoch. This is always the only change in its revision.</summary>

@@ -44,7 +44,6 @@ internal sealed class ChangeWriter
 
     public void BeginBatch() => PreviousValueBytes = RemovedKeyBytes = 0;
 
-    /// <summary>Frees the record buffer if it has grown large. Called after each write batch.</summary>
     public void TrimBuffer() => _record.Reset();
 
     public void Begin(ChainHash previous, long revision)
@@ -104,7 +103,6 @@ internal sealed class ChangeWriter
     }
 
     /// <summary>Records a key that the current range delete removes. The keys are added to the batch in chunks.</summary>
-    /// <param name="prevModRevision">Mod revision of the deleted record.</param>
     public void AddRemovedKey(ReadOnlySpan<byte> key, long prevModRevision, ITableBatch batch, long revision)
     {
         if (_removedKeys.Length == 0)
@@ -153,9 +151,6 @@ internal sealed class ChangeWriter
         _changeCount++;
     }
 
-    /// <summary>
-    /// Finishes the command's changelog record and adds it to the write batch. Returns the new hash of the table's history.
-    /// </summary>
     /// <param name="origin">The author and time of the write, or null if unknown.</param>
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)
     {

@@ -44,7 +44,6 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string description)
 
     public long ReadSigned() => EncodedSize.UnZigZag(ReadVarint());
 
-    /// <summary>Reads a non-negative varint, such as a revision, version or count.</summary>
     public long ReadNonNegative()
     {
         ulong value = ReadVarint();

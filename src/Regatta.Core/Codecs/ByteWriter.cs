@@ -43,9 +43,7 @@ internal sealed class ByteWriter(int initialCapacity)
 
     public void WriteUInt32(uint value) => BinaryPrimitives.WriteUInt32LittleEndian(Reserve(sizeof(uint)), value);
 
-    /// <summary>
-    /// Writes a varint: seven bits per byte, least significant first. This saves space, because most lengths and revisions are small.
-    /// </summary>
+    /// <summary>Writes a varint: seven bits per byte, least significant first.</summary>
     public void WriteVarint(ulong value)
     {
         Span<byte> target = Reserve(EncodedSize.Varint(value));

@@ -198,14 +198,13 @@ internal static class CommandEncoding
         return ReadKind(ref reader);
     }
 
-    /// <summary>Reads the fields of a command whose type tag has already been read.</summary>
     public static TableCommand ReadBody(ref ByteReader reader, CommandKind kind, CommandOrigin? origin)
     {
         TableCommand command = ReadBody(ref reader, kind);
         return origin is null ? command : command with { Origin = origin };
     }
 
-    /// <summary>Writes a command's author, message and time. Raft entries and the changelog share this encoding.</summary>
+    /// <summary>Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, CommandOrigin origin)
     {
         writer.WriteBytes(Encoding.UTF8.GetBytes(JoinAuthorAndMessage(origin)));
@@ -226,14 +225,14 @@ internal static class CommandEncoding
             + (origin.Trace is null ? 0 : TraceEncoding.Length);
     }
 
-    /// <summary>Writes the command's fields without a type tag. Raft entries and the changelog share this encoding.</summary>
+    /// <summary>Writes no type tag. Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, EpochCommand command)
     {
         WriteEpoch(writer, command.Epoch);
         WriteIncarnation(writer, command.Incarnation);
     }
 
-    /// <summary>Writes a history break's revision, epoch and table identity. Raft entries and the changelog share this encoding.</summary>
+    /// <summary>Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, BreakCommand command)
     {
         writer.WriteVarint(checked((ulong)command.Revision));

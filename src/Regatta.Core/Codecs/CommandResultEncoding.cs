@@ -44,10 +44,9 @@ public static class CommandResultEncoding
     /// <summary>Bytes in the smallest encoded response, which is a put without a previous record.</summary>
     private const int MinResponseBytes = 2;
 
-    /// <summary>The initial buffer size. It is small because most results consist of only a type tag and a revision.</summary>
+    /// <summary>Small, because most results consist of only a type tag and a revision.</summary>
     private const int InitialCapacity = 64;
 
-    /// <summary>Encodes a result into a new array.</summary>
     /// <exception cref="ArgumentException">The result's type cannot be sent between nodes.</exception>
     /// <exception cref="OverflowException">A revision, version or count in the result is negative.</exception>
     public static ReadOnlyMemory<byte> Encode(CommandResult result)
@@ -79,9 +78,7 @@ public static class CommandResultEncoding
         return writer.Written.ToArray();
     }
 
-    /// <summary>
-    /// Decodes a result. Its keys and values point into the input buffer, which must not change while the result is in use.
-    /// </summary>
+    /// <summary>The result's keys and values point into the input buffer, which must not change while they are in use.</summary>
     /// <exception cref="InvalidDataException">
     /// The bytes are truncated, damaged, of an unknown format, or contain more than one result.
     /// </exception>

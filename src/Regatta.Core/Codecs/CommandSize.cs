@@ -2,7 +2,6 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>Computes how many bytes <see cref="CommandEncoding"/> will write.</summary>
 internal static class CommandSize
 {
     public static long Of(TableCommand command) => Body(command) + (command.Origin is { } origin ? 1 + CommandEncoding.SizeOf(origin) : 0);

@@ -27,9 +27,7 @@ public sealed class EntryWriter
     /// <summary>Current length of the payload, including the header.</summary>
     public int Bytes => _writer.Length;
 
-    /// <summary>
-    /// Returns how many bytes <see cref="Append"/> would add for a command. Callers use this to keep an entry from growing too large.
-    /// </summary>
+    /// <summary>Returns how many bytes <see cref="Append"/> would add for a command.</summary>
     public static long Measure(TableCommand command) => CommandSize.Of(command);
 
     /// <summary>Adds a command; its keys and values are copied.</summary>

@@ -8,7 +8,6 @@ public static class ForwardedCommandEncoding
 {
     internal const byte Format = 1;
 
-    /// <summary>Encodes a command into a new array of exactly the required size.</summary>
     /// <exception cref="ArgumentException">Commands of this type cannot be encoded.</exception>
     public static ReadOnlyMemory<byte> Encode(TableCommand command)
     {
@@ -18,9 +17,7 @@ public static class ForwardedCommandEncoding
         return writer.Detach();
     }
 
-    /// <summary>
-    /// Decodes a command. Its keys and values point into the input buffer, which must not change while the command is in use.
-    /// </summary>
+    /// <summary>The command's keys and values point into the input buffer, which must not change while they are in use.</summary>
     /// <exception cref="InvalidDataException">
     /// The bytes are truncated, damaged, of an unknown format, or contain more than one command.
     /// </exception>

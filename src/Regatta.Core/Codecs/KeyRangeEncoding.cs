@@ -1,6 +1,5 @@
 namespace Regatta.Core.Codecs;
 
-/// <summary>Encodes and decodes a key range for Raft entries and changelog records: kind, start, and the end if there is one.</summary>
 internal static class KeyRangeEncoding
 {
     public static void Write(ByteWriter writer, KeyRange range)

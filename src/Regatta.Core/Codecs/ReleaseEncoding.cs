@@ -7,9 +7,9 @@ namespace Regatta.Core.Codecs;
 /// separately.
 /// </summary>
 /// <remarks>
-/// The command's properties are written in this order: <c>ReportedPrevious</c>, <c>Revision</c>, <c>StagedRevisionScheme</c> (<c>Slot</c>,
-/// <c>Since</c>, <c>Fork</c>), <c>Retracts</c> (one byte, 0 or 1), <c>Epoch</c>, <c>Incarnation</c> and <c>HiddenRecords</c> (a count, then
-/// each id and value).
+/// The command's properties are written in this order: <c>BaseRevision</c>, <c>Revision</c>, <c>Staging</c> (<c>RingSlot</c>,
+/// <c>StagedSinceRevision</c>, <c>ForkRevision</c>), <c>RevertsAbortedRelease</c> (one byte, 0 or 1), <c>Epoch</c>, <c>Incarnation</c> and
+/// <c>HiddenRecords</c> (a count, then each id and value).
 /// </remarks>
 internal static class ReleaseEncoding
 {

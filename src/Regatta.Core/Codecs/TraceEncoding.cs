@@ -12,7 +12,6 @@ public static class TraceEncoding
 
     private const int TraceIdLength = 16;
 
-    /// <param name="target">The destination, which must hold at least <see cref="Length"/> bytes.</param>
     public static void Write(ActivityContext trace, Span<byte> target)
     {
         trace.TraceId.CopyTo(target[..TraceIdLength]);

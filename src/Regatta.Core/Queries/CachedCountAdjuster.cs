@@ -25,7 +25,6 @@ internal sealed class CachedCountAdjuster(ITableView view, ITableReader table, C
     /// <summary>The result, once <see cref="Advance"/> has returned true. Null if the changes were compacted.</summary>
     public long? Count { get; private set; } = baseline.Count;
 
-    /// <returns>True if the correction has ended.</returns>
     public bool Advance(ref ScanBudget work)
     {
         while (Count is not null && !work.IsExhausted)

@@ -32,10 +32,6 @@ internal sealed class ChosenTxnBranch
     public TxnRefusal? Validate(ITableView view, LeaseIndex leases, long revision, long compactRevision) =>
         ValidatePuts(view, leases) ?? ValidateReads(revision, compactRevision);
 
-    /// <summary>
-    /// Returns the error for the first invalid put, or null if all are valid. A put is invalid if its lease does not exist, or if it may
-    /// only update an existing key and that key does not exist.
-    /// </summary>
     private TxnRefusal? ValidatePuts(ITableView view, LeaseIndex leases)
     {
         int nestedIndex = 0;

@@ -1,7 +1,7 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Executes a range request of etcd's API (a <see cref="EtcdRangeQuery"/>): scans, filters, sorts and limits. Not thread-safe; the view
+/// Executes a range request of etcd's API (an <see cref="EtcdRangeQuery"/>): scans, filters, sorts and limits. Not thread-safe; the view
 /// must stay open while the reader is used.
 /// </summary>
 /// <param name="view">The table at the requested revision.</param>
@@ -18,8 +18,6 @@ public sealed class EtcdRangeReader(ITableView view, EtcdRangeQuery selection, l
     /// <summary>The number of keys in the range, if the caller has counted them. The scan can then end at the limit.</summary>
     public long? TotalCount { get; init; }
 
-    /// <summary>Continues scanning the range, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
-    /// <returns>True if the response is complete. Call <see cref="TakeResult"/> to get it.</returns>
     /// <exception cref="ResponseTooLargeException">The response would exceed the maximum size.</exception>
     public bool Advance(long units)
     {

@@ -7,7 +7,7 @@ namespace Regatta.Core.Queries;
 public interface IIncrementalQuery<out T> : IDisposable
 {
     /// <summary>Continues building the response, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
-    /// <returns>True if the response is complete. Call <see cref="TakeResult"/> to get it.</returns>
+    /// <returns>True if the response is complete.</returns>
     bool Advance(long units);
 
     T TakeResult();

@@ -12,14 +12,12 @@ public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> ke
     /// <summary>The key's last change in the revision being read, or null if none was found yet.</summary>
     private KeyChange? _lastChange;
 
-    /// <summary>The index of <c>_lastChange</c> among the changes of its revision.</summary>
     private int _lastChangePosition;
     private bool _hasResults;
 
     /// <summary>The first changelog record of the revision being read. It holds the revision's changes, author and time.</summary>
     private ReadOnlyMemory<byte> _revisionMainRecord;
 
-    /// <summary>Searches the next portion of the changelog.</summary>
     /// <param name="results">Receives the key's changes, oldest first, and at most one per revision.</param>
     /// <returns>False if the end of the changelog was reached.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
@@ -99,7 +97,6 @@ public sealed class KeyHistorySearch(ITableReader table, ReadOnlyMemory<byte> ke
     private bool IsKey(ReadOnlyMemory<byte> other) => other.Span.SequenceEqual(key.Span);
 }
 
-/// <summary>One entry in a key's history: a put or delete, with its revision and author.</summary>
 /// <param name="Record">The key's record after the change, or null if the key was deleted.</param>
 /// <param name="Origin">The author and time of the change, or null if they are unknown.</param>
 public sealed record KeyChange(long Revision, KeyRecord? Record, CommandOrigin? Origin);

@@ -31,7 +31,6 @@ internal sealed class LeaseIndex
     public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id) => [.. _leases[id].Keys];
 
     /// <summary>Creates a lease. If the id is already in use, replaces that lease but keeps its keys attached.</summary>
-    /// <param name="grantIndex">The index of the Raft entry that grants the lease.</param>
     public void Grant(long id, long ttl, long grantIndex, ITableBatch batch)
     {
         Lease lease = new(ttl, grantIndex);
@@ -54,7 +53,7 @@ internal sealed class LeaseIndex
         batch.SetLease(id, 0, grantIndex: 0);
     }
 
-    /// <summary>Moves a key from one lease to another. A lease id of 0 means no lease.</summary>
+    /// <summary>A lease id of 0 means no lease.</summary>
     /// <param name="removeIfEmpty">
     /// Whether to remove the old lease if this was its last key. Follower sites pass true, because they are never told when a lease without
     /// keys ends.

@@ -40,7 +40,6 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
     public IReadOnlyList<KeyValuePair<ReadOnlyMemory<byte>, KeyRecord?>> Records =>
         [.. _firstChanges.Keys.Order(KeyComparer.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
 
-    /// <summary>Continues the reconstruction by reading about <paramref name="maxBytes"/> of the changelog.</summary>
     /// <returns>True if more work remains.</returns>
     /// <exception cref="RevisionCompactedException">The changelog does not reach back so far.</exception>
     /// <exception cref="TableClosedException">The table was closed.</exception>
@@ -132,8 +131,6 @@ public sealed class PastRecordReconstructor(ITableReader table, long revision, l
         }
     }
 
-    /// <summary>Loads from the changelog the records that one revision wrote for the given keys.</summary>
-    /// <param name="keys">The keys to load. The grouping's <c>Key</c> is the revision.</param>
     private void LookUp(IGrouping<long, ReadOnlyMemory<byte>> keys)
     {
         HashSet<ReadOnlyMemory<byte>> missingKeys = new(keys, KeyComparer.Instance);

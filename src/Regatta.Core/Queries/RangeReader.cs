@@ -13,11 +13,7 @@ public sealed class RangeReader(ITableView view, RangeQuery query, int pageBytes
     /// <summary>Whether the last page has been read. Every query has at least one page, which is empty if nothing matches.</summary>
     public bool IsFinished => _scan.IsFinished;
 
-    /// <summary>
-    /// Continues filling the current page, and pauses after an estimated <paramref name="units"/> nanoseconds of work. Do not call it after
-    /// the last page.
-    /// </summary>
-    /// <returns>True if the page is complete. Call <see cref="TakeResult"/> to get it.</returns>
+    /// <summary>Do not call this after the last page.</summary>
     public bool Advance(long units)
     {
         ScanBudget work = new(units);

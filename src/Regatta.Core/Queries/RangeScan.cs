@@ -12,12 +12,11 @@ internal sealed class RangeScan : IDisposable
     private readonly RangeQuery _query;
     private readonly ImmutableArray<KeyRecord>.Builder _records = ImmutableArray.CreateBuilder<KeyRecord>();
 
-    /// <summary>How many more records the query's limit allows. Starts at <c>long.MaxValue</c> if there is no limit.</summary>
+    /// <summary>Starts at <c>long.MaxValue</c> if the query has no limit.</summary>
     private long _remainingLimit;
 
     private long _pageMatchCount;
 
-    /// <summary>Whether a page has been started but not yet returned by <c>Take</c>.</summary>
     private bool _isPageOpen;
 
     /// <summary>Whether the cursor is on a matching record that has not been added to a page yet.</summary>
@@ -35,7 +34,6 @@ internal sealed class RangeScan : IDisposable
 
     public bool IsFinished { get; private set; }
 
-    /// <summary>Reads until the page is complete or the work budget runs out.</summary>
     /// <param name="budget">The space left in the page. Pass the same instance until the page is complete.</param>
     /// <returns>True if the page is complete. Otherwise, call again to continue.</returns>
     public bool Advance(PageBudget budget, ref ScanBudget work)

@@ -31,7 +31,7 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
 
     /// <summary>
     /// Reads one part of revision <c>NextRevision</c> from the changelog, and summarizes the revision once all parts have been read.
-    /// Requires <c>Next &gt; 0</c>.
+    /// Requires <c>NextRevision &gt; 0</c>.
     /// </summary>
     /// <returns>The finished summary, or null if more calls are needed or no revision is left.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
@@ -47,7 +47,7 @@ public sealed class RevisionSummaryReader(ITableReader table, ReadOnlyMemory<byt
                 foreach (StoredChange part in parts.TakeWhile(change => change.Revision == NextRevision))
                     _builder.AddRemovedKeys(part.Record);
                 break;
-            // Revision Next does not exist, because a history break or a release jumped over it. We read backwards, so continue with the
+            // NextRevision does not exist, because a history break or a release jumped over it. We read backwards, so continue with the
             // last revision before the jump.
             case ChangelogRead.Records { Items: [var firstPart, ..] } when _builder is null && firstPart.Revision > NextRevision:
                 NextRevision = GetPreviousRevision(firstPart);

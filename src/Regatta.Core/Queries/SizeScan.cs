@@ -1,9 +1,7 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Measures a table's size incrementally by adding the size of each record to a <see cref="TableSizeCounter"/>.</summary>
 public static class SizeScan
 {
-    /// <summary>Reads more records from the cursor, and adds their sizes to the counter.</summary>
     /// <param name="units">Approximately how long to read, in nanoseconds.</param>
     /// <returns>
     /// True if the scan is over: either the cursor has reached its end, or the count is no longer usable (see

@@ -16,7 +16,6 @@ public static class TableQueries
         return reader.TakeResult();
     }
 
-    /// <summary>Builds the response to a single-key query from the result of a point lookup.</summary>
     /// <param name="read">The lookup's result. It must include the value, unless the query asks only for keys or a count.</param>
     public static RangePage Point(in PointReadResult read, RangeQuery query)
     {

@@ -18,7 +18,7 @@ internal sealed class TxnCompareEvaluator : IDisposable
     /// <summary>Whether a compare treats a range that has no keys like a missing key, as etcd does.</summary>
     private readonly bool _emptyIsMissing;
 
-    /// <summary>The transaction's compares. They are sorted before evaluation: single keys first, then ranges, each by start key.</summary>
+    /// <summary>Sorted before evaluation: single keys first, then ranges, each by start key.</summary>
     private readonly Compare[] _compares;
     private bool _isSorted;
 
@@ -27,7 +27,7 @@ internal sealed class TxnCompareEvaluator : IDisposable
     /// </summary>
     private int _nextCompare;
 
-    /// <summary>The last key that was looked up. Empty before the first lookup.</summary>
+    /// <summary>Empty before the first lookup.</summary>
     private ReadOnlyMemory<byte> _lastLookupKey;
     private bool _lastLookupFound;
     private RecordHeader _lastLookupHeader;
@@ -120,10 +120,7 @@ internal sealed class TxnCompareEvaluator : IDisposable
         return _lastLookupFound ? Matches(compare, _lastLookupHeader, _lastLookupValue.Span) : HoldsForMissing(compare);
     }
 
-    /// <summary>
-    /// Evaluates a compare against a key that does not exist. As in etcd, the key's version and revisions count as 0. Any test of its
-    /// existence or value fails.
-    /// </summary>
+    /// <summary>As in etcd, a missing key's version and revisions count as 0. Any test of its existence or value fails.</summary>
     private static bool HoldsForMissing(in Compare compare) =>
         compare.Target is not (CompareTarget.Exists or CompareTarget.Value) && Matches(compare, default, default);
 
@@ -203,8 +200,7 @@ internal sealed class TxnCompareEvaluator : IDisposable
         return true;
     }
 
-    /// <summary>Activates the compares whose ranges start at or before the key.</summary>
-    /// <returns>False if one of them fails because its range has no keys.</returns>
+    /// <returns>False if a newly activated compare fails because its range has no keys.</returns>
     private bool ActivateStarted(ReadOnlySpan<byte> key)
     {
         for (; _nextCompare < _overlapGroupEnd && _compares[_nextCompare].Keys.Start.Span.SequenceCompareTo(key) <= 0; _nextCompare++)

@@ -31,8 +31,6 @@ public sealed class TxnReader : IIncrementalQuery<TxnResult>
         _compares = new TxnCompareEvaluator(view, txn.Compares, emptyIsMissing: false);
     }
 
-    /// <summary>Continues executing the transaction, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
-    /// <returns>True if the response is complete. Call <see cref="TakeResult"/> to get it.</returns>
     public bool Advance(long units)
     {
         ScanBudget work = new(units);

@@ -12,10 +12,8 @@ public sealed class ViewComparison(ITableView first, ITableView second, Action<K
     private bool _hasSecond;
     private int _keyOrder;
 
-    /// <summary>The number of keys read from the first view so far.</summary>
     public long FirstViewKeyCount { get; private set; }
 
-    /// <summary>The bytes of keys and values read from the first view so far.</summary>
     public long FirstViewBytes { get; private set; }
 
     /// <summary>Continues comparing the two views, and stops after reading roughly <c>bytes</c> bytes.</summary>

@@ -16,7 +16,6 @@ using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Registers the components of Regatta.Api, and the ports that serve them, for dependency injection.</summary>
 internal static class ApiServiceRegistration
 {
     public static IServiceCollection AddApi(

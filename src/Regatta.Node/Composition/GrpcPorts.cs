@@ -10,10 +10,7 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>
-/// Runs a node's gRPC ports: the replication port, the client port and the etcd-compatible port. They start after the node's other
-/// components, and stop before them.
-/// </summary>
+/// <summary>The ports start after the node's other components, and stop before them.</summary>
 internal sealed partial class GrpcPorts(
     PortCallPolicy v1Port, V1Services v1, ReplicationServices replication, ReplicationPortAdmission admission, EtcdPorts etcd,
     GrpcServers servers, PortFactory factory, NodeAddresses addresses, NodeCertificates certificates, NodeOptions options,

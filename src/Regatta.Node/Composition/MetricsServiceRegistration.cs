@@ -8,10 +8,7 @@ using Regatta.Node.Metrics;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>
-/// Registers the node's metrics for dependency injection. The meters come from the node's own <see cref="IMeterFactory"/>, so nodes in the
-/// same process do not share them.
-/// </summary>
+/// <summary>The meters come from the node's own <see cref="IMeterFactory"/>, so nodes in the same process do not share them.</summary>
 internal static class MetricsServiceRegistration
 {
     public static IServiceCollection AddNodeMetrics(this IServiceCollection services) => services

@@ -50,8 +50,6 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     private Task<string>? _diskFailure;
     private volatile RestHandlers? _restHandlers;
 
-    /// <summary>Starts all components of the node.</summary>
-    /// <returns>The node's service provider, and the address of its HTTP port.</returns>
     /// <exception cref="NodeStartException">The node cannot start with its options.</exception>
     public async Task<(IServiceProvider Services, ListenAddress RestAddress)> StartAsync(CancellationToken cancellationToken)
     {

@@ -31,10 +31,7 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
     public ClientConnections CreateClientConnections() =>
         CreateConnections(_callBudgetBytes, eighths: 5, options.ApiMaxConcurrentConnections);
 
-    /// <summary>
-    /// Creates the connection and memory limits of the replication port (replication.address). It has its own limits so that clients cannot
-    /// starve replication.
-    /// </summary>
+    /// <summary>The replication port has its own limits, so that clients cannot starve replication.</summary>
     public ClientConnections CreateSiteConnections() =>
         CreateConnections(_callBudgetBytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
 
@@ -59,7 +56,6 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
         await server.DisposeAsync();
     }
 
-    /// <summary>Creates a port's connection and memory limits.</summary>
     /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
     private ClientConnections CreateConnections(long bytes, int eighths, long maxConnections)
     {

@@ -69,7 +69,6 @@ internal sealed partial class RecordingLoggerFactory(ILoggerFactory loggers, Tim
         }
     }
 
-    /// <summary>Passes messages on, and records those from the level Information up.</summary>
     private sealed class RecordingLogger(RecordingLoggerFactory log, string category, ILogger inner) : ILogger
     {
         public IDisposable? BeginScope<TState>(TState state)

@@ -9,7 +9,7 @@ using Regatta.Server.Sites.Relays;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Registers the services that other sites call. A relay passes the calls for the leader site on to its upstream.</summary>
+/// <summary>A relay passes the calls for the leader site on to its upstream.</summary>
 internal sealed class ReplicationServices(
     ReplicationLogService log, SnapshotService snapshots, ReplicationMetadataService metadata, InvitationsService invitations, KvService kv,
     TablesService tables, EtcdForwardedService forwarded, ReleaseService releases, CallRelayPolicy relayed, LeaderSiteCallRunner leaderSite,

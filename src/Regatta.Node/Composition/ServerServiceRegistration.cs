@@ -43,10 +43,7 @@ using Regatta.Tables;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>
-/// Registers the components of Regatta.Server for dependency injection. Their background tasks start in the order of registration and stop
-/// in reverse.
-/// </summary>
+/// <summary>Background tasks start in the order of registration, and stop in reverse.</summary>
 internal static class ServerServiceRegistration
 {
     public static IServiceCollection AddServer(this IServiceCollection services, NodeOptions options) => services

@@ -5,7 +5,7 @@ using Regatta.Server;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Dependency injection helpers that register and resolve the components of a node. Every component is a singleton.</summary>
+/// <summary>Every component is a singleton.</summary>
 internal static class ServiceCollections
 {
     // Tells the Native AOT compiler not to trim public constructors, which dependency injection calls by reflection.

@@ -28,9 +28,7 @@ internal sealed partial class MetricsEndpoint(
     private static readonly string[] MeterNames =
         [NodeTelemetry.ProcessMeterName, GrpcCallMetrics.MeterName, NodeMetrics.MeterName, ReplicationMetrics.MeterName];
 
-    /// <summary>
-    /// Creates the exporter for instruments that record values as they occur, such as histograms. It lives as long as the node.
-    /// </summary>
+    /// <summary>Creates the node's long-lived exporter, for instruments that record values as they occur, such as histograms.</summary>
     public static PrometheusExport CreateRecordingExport(IMeterFactory meters) =>
         new(MeterNames, instrument => instrument.IsObservable ? 0 : MaxSeries(instrument, meters, tableCount: 0));
 

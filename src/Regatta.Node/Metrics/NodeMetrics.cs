@@ -11,10 +11,7 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>
-/// Defines the node's metrics. They are computed only when /metrics or OpenTelemetry collects them, and cost nothing in between. Metrics
-/// that Go Regatta also has use the same names.
-/// </summary>
+/// <summary>Metrics are computed only when they are collected. Those that Go Regatta also has use the same names.</summary>
 internal sealed class NodeMetrics
 {
     public const string MeterName = "Regatta.Node";

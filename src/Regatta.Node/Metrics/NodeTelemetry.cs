@@ -4,9 +4,6 @@ using Regatta.Tables;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>
-/// The values that a program which hosts nodes needs to set up OpenTelemetry: trace source names, meter names and Regatta's version.
-/// </summary>
 public static class NodeTelemetry
 {
     /// <summary>The name of the meter for the Raft log and the transport. Its values are totals over all nodes in the process.</summary>

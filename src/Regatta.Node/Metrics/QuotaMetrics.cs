@@ -4,7 +4,6 @@ using Regatta.Server.Kv.Quotas;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>Defines the metrics of quotas, as part of <see cref="NodeMetrics"/>.</summary>
 internal sealed class QuotaMetrics(TableSizeMonitor sizes, QuotaCheck check)
 {
     public void AddTo(Meter meter)

@@ -4,7 +4,6 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>Defines the metrics of staged releases, as part of <see cref="NodeMetrics"/>.</summary>
 internal static class ReleaseGauges
 {
     public static void AddTo(Meter meter, ReleaseHealth releases)

@@ -6,10 +6,7 @@ using Regatta.Server.Sites.FollowerSite;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>
-/// A follower site's replication metrics (lag and state) for each table. Only the node that pulls a table from the leader site reports that
-/// table, so it appears at most once per site. Computed when metrics are collected.
-/// </summary>
+/// <summary>Only the node that pulls a table reports its replication metrics, so a table appears at most once per site.</summary>
 internal sealed class ReplicationMetrics
 {
     public const string MeterName = "Regatta.Node.Following";

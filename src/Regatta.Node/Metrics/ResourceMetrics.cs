@@ -8,7 +8,6 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>Defines the gauges of what a node can run out of: disk space, memory, connections and open iterations.</summary>
 internal sealed class ResourceMetrics(LocalReads reads, ClientConnections clients, NodeReadiness readiness, NodeOptions options)
 {
     public void AddTo(Meter meter)

@@ -6,9 +6,7 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>
-/// A gauge that counts sites by health state. It has no site label, so the number of time series does not grow with the number of sites.
-/// </summary>
+/// <summary>The gauge has no site label, so the number of time series does not grow with the number of sites.</summary>
 internal static class SiteHealthGauge
 {
     private static readonly string[] States = ["ok", "unhealthy", "silent", "unknown"];

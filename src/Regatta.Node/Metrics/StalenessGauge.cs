@@ -5,10 +5,7 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>
-/// The gauge <c>regatta_staleness_seconds</c>: for each table, an upper bound on how stale this node's copy is. Read replies report the
-/// same bound in a gRPC trailer. Thread-safe.
-/// </summary>
+/// <summary>An upper bound on the staleness of each table. Read replies report the same bound in a trailer. Thread-safe.</summary>
 internal sealed class StalenessGauge(ServedTables served, ReadFreshnessGate freshness)
 {
     public const string Name = "regatta_staleness_seconds";
@@ -19,9 +16,7 @@ internal sealed class StalenessGauge(ServedTables served, ReadFreshnessGate fres
 
     private const int MaxListedTables = 10;
 
-    /// <summary>
-    /// Returns the staleness of each table. Empty if the leader site runs Go Regatta, which provides no way to measure staleness.
-    /// </summary>
+    /// <summary>Empty if the leader site runs Go Regatta, which provides no way to measure staleness.</summary>
     public IEnumerable<Measurement<double>> Measure() => freshness.IsStalenessMeasurable
         ? served.Snapshot.Tables.Select(
             table => new Measurement<double>(StalenessSeconds(table), new KeyValuePair<string, object?>("table", table.Name)))

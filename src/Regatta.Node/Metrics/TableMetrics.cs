@@ -7,7 +7,6 @@ using Regatta.Tables;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>Defines the gauges of a node's tables and of their repairs.</summary>
 internal sealed class TableMetrics(
     ServedTables served, QuotaMetrics quotas, TableRepairs repairs, NodeDirectory directory, TimeProvider time)
 {

@@ -4,15 +4,10 @@ using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;
 
-/// <summary>
-/// Handles the options of a node that starts with a join token, which it exchanges for a follower site's settings and certificates.
-/// Validates those options, and adds the received settings to them.
-/// </summary>
+/// <summary>Validates the options of a node that starts with a join token, and adds the settings that it receives.</summary>
 internal static class JoinOptionRules
 {
-    /// <summary>
-    /// Whether the node has a join token or has already redeemed one. Such a node gets its upstream address and certificates at startup.
-    /// </summary>
+    /// <summary>Whether the node has a join token or has redeemed one. It then gets its upstream and certificates at startup.</summary>
     public static bool UsesJoinToken(NodeOptions options) => options.Join.HasToken || JoinCredentialFiles.Exist(options.DataDirectory);
 
     public static IEnumerable<string> Validate(NodeOptions options)
@@ -30,10 +25,7 @@ internal static class JoinOptionRules
             yield return "tls.cert and tls.ca must be set together with tls.join-ca";
     }
 
-    /// <summary>
-    /// Applies the site name, upstream address and certificates that the node received when it joined. An explicitly configured upstream
-    /// address or client-facing certificate takes precedence.
-    /// </summary>
+    /// <summary>A configured upstream address or client-facing certificate takes precedence over what the node received.</summary>
     public static NodeOptions Apply(NodeOptions options, JoinCredentialFiles joined) => options with
     {
         ClusterName = joined.Token.Site,

@@ -13,9 +13,7 @@ public static partial class OptionCatalog
 
     public static OptionDefinition? Find(string name) => ByName.GetValueOrDefault(name);
 
-    /// <summary>
-    /// Applies settings to <paramref name="options"/> in order and validates the result. If an option is set twice, the last value wins.
-    /// </summary>
+    /// <summary>Applies the settings in order, so the last value of an option wins, and validates the result.</summary>
     /// <returns>The options, or all errors: messages that name the option and say what is allowed.</returns>
     public static OptionsOutcome Apply(NodeOptions options, IEnumerable<KeyValuePair<string, string>> settings)
     {
@@ -52,7 +50,5 @@ public static partial class OptionCatalog
     }
 }
 
-/// <summary>The result of parsing and validating a node's settings: the options, or the errors.</summary>
 /// <param name="Options">Null if there are errors.</param>
-/// <param name="Errors">Messages for the operator; empty if there are none.</param>
 public sealed record OptionsOutcome(NodeOptions? Options, ImmutableArray<string> Errors);

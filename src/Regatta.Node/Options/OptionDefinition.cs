@@ -2,10 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace Regatta.Node.Options;
 
-/// <summary>
-/// Describes one configuration option of a node: its external name, its type and range, and its property in <see cref="NodeOptions"/>.
-/// Immutable.
-/// </summary>
+/// <summary>Describes one configuration option. Immutable.</summary>
 public abstract class OptionDefinition
 {
     private protected OptionDefinition(string name, string type, string unit, string description, bool isSecret)
@@ -60,18 +57,11 @@ public abstract class OptionDefinition
     /// <summary>The option's value in <paramref name="options"/> as text; secrets are not masked.</summary>
     public abstract string FormatValue(NodeOptions options);
 
-    /// <summary>
-    /// Parses and validates the text, and creates a copy of <paramref name="options"/> with this option set to that value. Returns false if
-    /// the text is invalid.
-    /// </summary>
     /// <param name="error">On failure, an error message that names the option and says what is allowed.</param>
     public abstract bool TrySet(
         NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error);
 }
 
-/// <summary>
-/// An option with a value of type <typeparamref name="T"/>: parses and checks the value, and sets it in <c>NodeOptions</c>.
-/// </summary>
 internal sealed class OptionDefinition<T>(
     string name,
     OptionKind<T> kind,

@@ -6,21 +6,16 @@ using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;
 
-/// <summary>A value type of configuration options, such as duration or address, with its parser and formatter.</summary>
 /// <param name="Label">The name of the type in the documentation, such as "duration".</param>
 /// <param name="TryParse">Parses a value; on failure, gives an error text such as "must be a whole number".</param>
 /// <param name="Format">Formats a value as text that <paramref name="TryParse"/> parses to the same value.</param>
 internal sealed record OptionKind<T>(string Label, OptionParser<T> TryParse, Func<T, string> Format);
 
-/// <summary>Parses the text of an option's value.</summary>
 /// <returns>
 /// False on failure. <paramref name="problem"/> then holds text to append to the option's name, such as "must be a whole number".
 /// </returns>
 internal delegate bool OptionParser<T>(string text, out T value, out string? problem);
 
-/// <summary>
-/// The value types that options can have (text, flag, number, duration, address and so on), each with its parser and formatter.
-/// </summary>
 internal static class OptionKinds
 {
     public static readonly OptionKind<string> Text = new("text", ReadText, value => value);

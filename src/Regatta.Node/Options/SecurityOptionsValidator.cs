@@ -4,10 +4,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;
 
-/// <summary>
-/// Validates the security options: certificates, tokens, and ports that would be exposed without TLS. The files themselves are checked when
-/// they are read.
-/// </summary>
+/// <summary>Checks only the options. The certificate files are checked when they are read.</summary>
 internal static class SecurityOptionsValidator
 {
     private const string TlsHint =
@@ -74,10 +71,7 @@ internal static class SecurityOptionsValidator
                 : $"{key} must be set together with {certificate}";
     }
 
-    /// <summary>
-    /// Finds ports that require client certificates but have no CA to verify them. For each port, returns the kind of caller ("clients" or
-    /// "follower sites") and the name of the option that requires the certificate.
-    /// </summary>
+    /// <summary>Returns the kind of caller, and the option that requires its certificate, for each port that cannot verify it.</summary>
     private static IEnumerable<(string Callers, string Option)> FindPortsWithoutCa(NodeOptions options)
     {
         TlsOptions tls = options.Tls;

@@ -14,17 +14,13 @@ namespace Regatta.Node.Startup;
 internal delegate Task<IGroupHost> OpenGroups(
     NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken);
 
-/// <summary>Opens a node's Raft groups (one per table) and its channels to the leader site, as configured by the node's options.</summary>
 internal static class GroupHostFactory
 {
     public static async Task<IGroupHost> OpenAsync(
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken token) =>
         await GroupHost.OpenAsync(directory, options, loggers, time, token);
 
-    /// <summary>
-    /// Returns the history id for a new site. This id identifies the data that a leader site and its followers share. A leader site
-    /// generates it, and a follower site fetches it from the leader site.
-    /// </summary>
+    /// <summary>A leader site generates the history id, and a follower site fetches it.</summary>
     public static async Task<Guid> GetNewHistoryIdAsync(
         NodeOptions options, NodeCertificates certificates, StartupStatus progress, ILoggerFactory loggers, TimeProvider time,
         OpenChannel? openChannel, CancellationToken cancellationToken)
@@ -48,7 +44,6 @@ internal static class GroupHostFactory
         return await action(sites);
     }
 
-    /// <summary>Opens gRPC channels to the configured addresses of the leader site.</summary>
     /// <param name="isGo">True if the leader site is known to run Go Regatta.</param>
     public static ChannelSet OpenLeaderSiteChannels(
         NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time, OpenChannel? openChannel) =>

@@ -5,10 +5,7 @@ using Regatta.Tables;
 
 namespace Regatta.Node.Startup;
 
-/// <summary>
-/// Fetches the history id, which identifies the leader site's data, when a follower site first starts. Retries until the leader site
-/// answers. Go Regatta has no history id, so one is generated in that case.
-/// </summary>
+/// <summary>Retries until the leader site answers. Go Regatta has no history id, so one is generated in that case.</summary>
 internal sealed partial class HistoryIdFetcher(
     ILeaderSiteClient leader, StartupStatus progress, TimeProvider time, ILogger<HistoryIdFetcher> logger)
 {

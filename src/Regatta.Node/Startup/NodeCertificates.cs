@@ -8,10 +8,7 @@ using Regatta.Server.Access;
 
 namespace Regatta.Node.Startup;
 
-/// <summary>
-/// Loads the TLS certificates for a node's ports and outgoing connections. Ports and connections that are configured with the same files
-/// share one <c>CertificateStore</c>. Thread-safe.
-/// </summary>
+/// <summary>Ports and connections that are configured with the same files share one <c>CertificateStore</c>. Thread-safe.</summary>
 internal sealed class NodeCertificates
 {
     private static readonly TimeSpan TrustCheckInterval = TimeSpan.FromSeconds(1);
@@ -49,19 +46,16 @@ internal sealed class NodeCertificates
     public IEnumerable<string> LocalKeyHashes =>
         _stores.Values.Select(static store => store.Current.Certificate?.PublicKey).OfType<PublicKey>().Select(CertificateNames.HashOf);
 
-    /// <summary>The TLS settings of the client ports, or null if they do not use TLS.</summary>
+    /// <summary>Null if the client ports do not use TLS. The same holds for the other ports' settings.</summary>
     public PortTlsSettings? ApiSecurity { get; }
 
-    /// <summary>The TLS settings of the replication port, or null if it does not use TLS.</summary>
     public PortTlsSettings? ReplicationSecurity { get; }
 
-    /// <summary>The TLS settings of the HTTP port, or null if it does not use TLS.</summary>
     public PortTlsSettings? RestSecurity { get; }
 
     /// <summary>The certificates for connections to the other nodes of this site, or null if those connections do not use TLS.</summary>
     public CertificateStore? PeerCertificates { get; }
 
-    /// <summary>The certificates for connections to the leader site and other sites.</summary>
     public CertificateStore InterSiteCertificates { get; }
 
     /// <summary>The certificate and CA files in use, each with the time at which the first of its certificates expires.</summary>

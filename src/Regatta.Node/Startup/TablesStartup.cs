@@ -156,7 +156,6 @@ internal sealed partial class TablesStartup(
         }
     }
 
-    /// <summary>Runs a read barrier, which waits until this node has applied the group's committed entries.</summary>
     /// <returns>False if the Raft group has had no leader for several seconds.</returns>
     private static async Task<bool> TryBarrierAsync(ITableGroup group, CancellationToken cancellationToken)
     {

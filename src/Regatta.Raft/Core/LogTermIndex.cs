@@ -17,7 +17,6 @@ public sealed class LogTermIndex
     /// <summary>The memberships in the log, each with its entry's index. The first is the snapshot's membership.</summary>
     private readonly List<(long Index, Membership Membership)> _memberships;
 
-    /// <param name="snapshotIndex">Index of the last entry that the snapshot covers.</param>
     /// <param name="term">The term of the snapshot's last entry, or 0 if there is no snapshot.</param>
     /// <param name="membership">
     /// The membership as of the snapshot (see <see cref="EntryHeader"/>). Empty if this node has not received one yet.
@@ -52,7 +51,6 @@ public sealed class LogTermIndex
 
     public long MembershipIndex => _memberships[^1].Index;
 
-    /// <summary>Returns the term of the entry at the given index.</summary>
     /// <exception cref="ArgumentOutOfRangeException">
     /// The index is less than <c>SnapshotIndex</c> or greater than <c>LastIndex</c>.
     /// </exception>

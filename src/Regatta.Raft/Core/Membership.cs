@@ -1,9 +1,6 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>
-/// The configuration of a Raft group. Voters elect leaders and count for commits; learners only receive the log. A node uses the newest
-/// membership in its log, committed or not (Raft dissertation, section 4.1).
-/// </summary>
+/// <summary>A node uses the newest membership in its log, committed or not (Raft dissertation, section 4.1).</summary>
 public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
 {
     public Membership(NodeSet voters) : this(voters, NodeSet.Empty)

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Raft.Core;
 
-/// <summary>The type of a Raft message. It determines which fields of <c>Message</c> are used.</summary>
+/// <summary>Determines which fields of <c>Message</c> are used.</summary>
 public enum MessageKind
 {
     /// <summary>
@@ -41,14 +41,9 @@ public enum MessageKind
     /// <summary>Announces that the sender has stopped leading for the rest of this term.</summary>
     NotLeading,
 
-    /// <summary>Tells the receiver the sender's current term, and carries nothing else.</summary>
     NewTerm,
 }
 
-/// <summary>
-/// A Raft message from one node's <see cref="RaftCore"/> to another's. It carries the sender's term; a receiver with a lower term adopts
-/// it.
-/// </summary>
 public sealed record Message(MessageKind Kind, int From, int To, long Term)
 {
     public long Index { get; init; }

@@ -20,8 +20,6 @@ public enum ProgressState
 
 /// <summary>A leader's record of one follower's replication progress in the current term (Raft's matchIndex and nextIndex).</summary>
 /// <param name="Match">The follower's log is durable and equal to the leader's up to this index.</param>
-/// <param name="Next">Index of the next entry to send.</param>
-/// <param name="SentCommit">The commit index last sent to the follower.</param>
 /// <param name="IsFollowing">The follower has replied in this term, over the current connection.</param>
 /// <param name="IsMember">
 /// The follower's own log lists it as a member, see <see cref="Message.IsMember"/>. Only then do its acknowledgements count towards a

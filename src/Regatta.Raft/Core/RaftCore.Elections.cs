@@ -3,7 +3,6 @@ namespace Regatta.Raft.Core;
 // Elections and pre-votes (Raft dissertation, sections 3.4, 3.6.1 and 9.6).
 public sealed partial class RaftCore
 {
-    /// <summary>The nodes that have granted this node their vote, or pre-vote, in the current election.</summary>
     public NodeSet GrantedVotes { get; private set; }
 
     /// <summary>Starts a pre-vote, and then an election if a majority agrees. Call this when the election timeout expires.</summary>
@@ -67,9 +66,9 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Whether this node may vote for the candidate. The candidate's log must be at least as up to date as ours (Raft dissertation, section
-    /// 3.6.1), and this node must be a member. A node that lost its disk may have forgotten a vote, so it does not count as a member until
-    /// it has been removed and added again. See <see cref="EntryHeader"/>.
+    /// The candidate's log must be at least as up to date as ours (Raft dissertation, section 3.6.1), and this node must be a member. A
+    /// node that lost its disk may have forgotten a vote, so it does not count as a member until it has been removed and added again. See
+    /// <see cref="EntryHeader"/>.
     /// </summary>
     private bool CanVoteFor(Message request) =>
         (Membership.All.Contains(Id) || CommittedMembership.All.Contains(Id))

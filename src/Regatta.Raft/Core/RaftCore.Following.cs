@@ -61,7 +61,7 @@ public sealed partial class RaftCore
         long firstAppended = Append(message);
         MatchIndex = Math.Max(MatchIndex, lastIndex);
         CommitIndex = Math.Max(CommitIndex, Math.Min(message.Commit, lastIndex));
-        // Acknowledge now if the entries are already on disk. Otherwise Persisted() does so after the sync.
+        // Acknowledge now if the entries are already on disk. Otherwise OnPersisted() does so after the sync.
         if (DurableIndex >= MatchIndex)
             SendAppendAck();
         return new ReceiveResult(firstAppended);

@@ -21,7 +21,6 @@ public sealed partial class RaftCore
     /// </summary>
     public bool HasCommittedInTerm => Role == Role.Leader && Log.TermAt(CommitIndex) == Term;
 
-    /// <summary>Appends a new entry to the leader's log.</summary>
     /// <returns>The entry's index, or 0 if this node is not the leader or is transferring its leadership.</returns>
     public long Propose()
     {
@@ -31,7 +30,7 @@ public sealed partial class RaftCore
         return Log.LastIndex;
     }
 
-    /// <summary>Appends a membership change to the leader's log. The change takes effect immediately, before it is committed.</summary>
+    /// <summary>The change takes effect immediately, before it is committed.</summary>
     /// <returns>Null if the change was appended as the log's last entry; otherwise the reason why it was refused.</returns>
     public string? ProposeMembership(Membership next)
     {
@@ -119,7 +118,6 @@ public sealed partial class RaftCore
 
     private bool IsCaughtUp(int node) => ProgressIndexOf(node) is >= 0 and int position && _progress[position].Match >= CommitIndex;
 
-    /// <summary>Rebuilds the progress list for the current membership, keeping the progress of existing members.</summary>
     private void RebuildProgress()
     {
         List<Progress> next = [];

@@ -18,8 +18,8 @@ public enum Role
 /// <remarks>
 /// The caller must make <see cref="HardState"/> durable before the entries of its term, and before it sends any message. A leader may send
 /// <see cref="MessageKind.Append"/> before its own copy of the entries is durable. The caller applies entries up to the lower of
-/// <see cref="CommitIndex"/> and <see cref="DurableIndex"/>. Invariants: <c>Log.Start &lt;= Commit &lt;= Log.Last</c> and
-/// <c>Durable &lt;= Log.Last</c>.
+/// <see cref="CommitIndex"/> and <see cref="DurableIndex"/>. Invariants: <c>Log.SnapshotIndex &lt;= CommitIndex &lt;= Log.LastIndex</c> and
+/// <c>DurableIndex &lt;= Log.LastIndex</c>.
 /// </remarks>
 public sealed partial class RaftCore
 {
@@ -27,7 +27,6 @@ public sealed partial class RaftCore
     private readonly List<Message> _outgoingMessages = [];
     private long _truncationCount;
 
-    /// <summary>Creates the core of a starting node, as a follower, from the state on its disk.</summary>
     /// <param name="log">The log, all of which must be durable. The core takes ownership of it.</param>
     /// <param name="commit">The initial commit index: the last entry applied to the table's data on disk.</param>
     /// <exception cref="ArgumentOutOfRangeException">The term or the commit index is inconsistent with the log.</exception>
@@ -86,7 +85,6 @@ public sealed partial class RaftCore
     /// </summary>
     public bool IsLeaderSilent { get; private set; }
 
-    /// <summary>The commit index: entries up to here never change on any node.</summary>
     public long CommitIndex { get; private set; }
 
     public long DurableIndex { get; private set; }
@@ -97,8 +95,7 @@ public sealed partial class RaftCore
     public LogEndMarker LogEnd => new(Log.LastIndex, _truncationCount);
 
     /// <summary>
-    /// Moves the pending outgoing messages to the given list. A leader creates its AppendEntries messages here, so that the entries
-    /// proposed since the last call are sent together.
+    /// A leader creates its AppendEntries messages here, so that the entries proposed since the last call are sent together.
     /// </summary>
     public void TakeMessages(List<Message> target)
     {
@@ -121,9 +118,6 @@ public sealed partial class RaftCore
             SendAppendAck();
     }
 
-    /// <summary>
-    /// Processes a message from another node. The result tells the caller what to do next, such as write entries or fetch a snapshot.
-    /// </summary>
     /// <param name="acceptsLeader">
     /// Pass false if the sender is a leader whose log is known to conflict with this node's committed entries. This node then neither
     /// appends nor acknowledges entries.

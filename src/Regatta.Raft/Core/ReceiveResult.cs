@@ -1,8 +1,5 @@
 namespace Regatta.Raft.Core;
 
-/// <summary>
-/// The result of <see cref="RaftCore.Receive"/>: tells the caller to write entries, fetch a snapshot, or handle a diverged log.
-/// </summary>
 /// <param name="AppendFrom">
 /// The caller must truncate its log at this index and write the message's entries from this index on. 0 if the log is unchanged.
 /// </param>

@@ -10,7 +10,6 @@ namespace Regatta.Raft.Core;
 /// </remarks>
 public static class TermBound
 {
-    /// <summary>The most that one message can raise a node's term: about a million.</summary>
     public const long MaxIncrease = 1 << 20;
 
     /// <summary>

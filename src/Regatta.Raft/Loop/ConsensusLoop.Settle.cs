@@ -199,7 +199,7 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    /// <summary>Reads as many of the message's entries as fit into a frame, and at least one.</summary>
+    /// <summary>Reads as many entries as fit into a frame, and at least one.</summary>
     /// <returns>The total size of the entries read, in bytes.</returns>
     private long ReadEntries(LoopGroup group, Message message, int from)
     {

@@ -8,7 +8,7 @@ public sealed partial class ConsensusLoop
 {
     private const int TicksPerHeartbeat = 4;
 
-    /// <summary>The longest time between two ticks. It matters only on a node without peers, which sends no heartbeats.</summary>
+    /// <summary>Matters only on a node without peers, which sends no heartbeats.</summary>
     private static readonly TimeSpan MaxTickInterval = TimeSpan.FromSeconds(10);
 
     private static readonly Random Jitter = Random.Shared;

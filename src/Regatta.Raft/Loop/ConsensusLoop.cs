@@ -76,7 +76,7 @@ public sealed partial class ConsensusLoop
         Enqueue(new LoopEvent(null, null, null, () => ReplacePeers(senders)));
     }
 
-    /// <summary>Queues a frame (a batch of Raft messages) received from another node. Frames must be passed in arrival order.</summary>
+    /// <summary>Frames must be passed in arrival order.</summary>
     /// <param name="frame">The encoded frame. The caller can reuse the buffer after the call.</param>
     /// <exception cref="InvalidDataException">
     /// The frame is malformed and was dropped. The next frame reveals the loss, which triggers a resend.
@@ -125,9 +125,7 @@ public sealed partial class ConsensusLoop
         ProcessReady();
     }
 
-    /// <summary>
-    /// Marks the loop as permanently stopped. Callers that are still waiting for the loop to run a queued action stop waiting.
-    /// </summary>
+    /// <summary>Callers that are still waiting for the loop to run a queued action stop waiting.</summary>
     public void MarkStopped() => _stopped.TrySetResult();
 
     internal void SchedulePropose(LoopGroup group) => Enqueue(new LoopEvent(null, null, group, null));
@@ -279,10 +277,7 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    /// <summary>
-    /// Handles a peer's notice that it has started its replica of the group. If the group has no leader, schedules the next election
-    /// sooner, because the peer might complete a quorum.
-    /// </summary>
+    /// <summary>If the group has no leader, schedules the next election sooner, because the peer might complete a quorum.</summary>
     private void OnPeerReplicaStarted(LoopGroup group, Peer peer, long now)
     {
         OnMessagesLost(group, peer);

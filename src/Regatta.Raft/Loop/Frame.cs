@@ -5,7 +5,6 @@ using Regatta.Raft.Core;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>Flags in the header of a frame (a batch of Raft messages): they request an immediate answer, or report lost frames.</summary>
 [Flags]
 internal enum FrameFlags : byte
 {
@@ -17,10 +16,7 @@ internal enum FrameFlags : byte
     GapDetected = 2,
 }
 
-/// <summary>
-/// The header of a <c>Frame</c> (a batch of Raft messages): a sequence number and an acknowledgement, by which nodes detect lost frames and
-/// restarts.
-/// </summary>
+/// <summary>Lets nodes detect lost frames and restarts.</summary>
 /// <param name="Session">A random id that changes when the sender restarts.</param>
 /// <param name="Sequence">The frame's sequence number; it increases by one, so a gap shows lost frames.</param>
 /// <param name="AckedSession">
@@ -84,8 +80,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         Write(target, StartNoticeKind);
     }
 
-    /// <param name="contents">The contents of the message's entries, in order.</param>
-    /// <param name="needsReply">Whether the receiver must acknowledge the message. See <see cref="FrameItem"/>.</param>
+    /// <param name="needsReply">See <see cref="FrameItem"/>.</param>
     public static void WriteMessage(
         IBufferWriter<byte> target, long group, Message message, ReadOnlySpan<ReadOnlyMemory<byte>> contents, bool needsReply = true)
     {
@@ -114,7 +109,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         }
     }
 
-    /// <param name="toRecord">Converts a received entry to the log's format. See <see cref="ConsensusLoopOptions.ToLogRecord"/>.</param>
+    /// <param name="toRecord">See <see cref="ConsensusLoopOptions.ToLogRecord"/>.</param>
     /// <exception cref="InvalidDataException">The frame is malformed.</exception>
     public static Frame Read(int from, int to, ReadOnlyMemory<byte> bytes, Func<long, ReadOnlyMemory<byte>, byte[]?> toRecord)
     {
@@ -193,7 +188,6 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         target.Advance(sizeof(long));
     }
 
-    /// <summary>Reads the fields of a frame in order; throws if the frame is truncated.</summary>
     private ref struct Reader(ReadOnlyMemory<byte> buffer)
     {
         private ReadOnlyMemory<byte> _remaining = buffer;

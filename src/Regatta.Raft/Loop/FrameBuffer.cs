@@ -2,10 +2,7 @@ using System.Buffers;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>
-/// A buffer for building outgoing frames (batches of Raft messages). Each frame is a slice of a larger array, and can be sent without being
-/// copied. Not thread-safe.
-/// </summary>
+/// <summary>Each frame is a slice of a larger array, and can be sent without being copied. Not thread-safe.</summary>
 internal sealed class FrameBuffer : IBufferWriter<byte>
 {
     // Small enough to stay off the large object heap, which only a full garbage collection frees.

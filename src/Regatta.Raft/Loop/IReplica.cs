@@ -99,7 +99,7 @@ public interface IConsensusTrace
     void RecordCommitted(long group, long index);
 }
 
-/// <summary>The transport that sends frames (batches of Raft messages) to one other node. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 public interface IPeerSender
 {
     int Node { get; }

@@ -69,8 +69,7 @@ public sealed class LoopGroup
     public void SchedulePropose() => _loop.SchedulePropose(this);
 
     /// <summary>
-    /// Confirms leadership for a linearizable read. Returns true once a majority has answered a message sent after this call, or false if
-    /// this node is not the leader.
+    /// Returns true once a majority has answered a message sent after this call, or false if this node is not the leader.
     /// </summary>
     public Task<bool> ConfirmLeadershipAsync() => _loop.ConfirmLeadershipAsync(this);
 
@@ -80,7 +79,7 @@ public sealed class LoopGroup
     /// <summary>Runs an action on the loop's thread. If the loop stops first, the task completes without running the action.</summary>
     public Task RunAsync(Action<RaftCore> action) => _loop.RunAsync(this, () => action(Core));
 
-    /// <summary>Removes the group from the loop. Once the task completes, the loop makes no more calls to the group's replica.</summary>
+    /// <summary>Once the task completes, the loop makes no more calls to the group's replica.</summary>
     public Task RemoveAsync() => _loop.RemoveAsync(this);
 
     /// <summary>

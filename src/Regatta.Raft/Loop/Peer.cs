@@ -4,8 +4,7 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// The consensus loop's state for one other node: the outgoing frame (a batch of messages), unacknowledged frames, and liveness. Frames
-/// also serve as heartbeats, so one exchange of frames covers all Raft groups. Only the loop's thread may use this class, except for
+/// Frames also serve as heartbeats, so one exchange of frames covers all Raft groups. Only the loop's thread may use this class, except for
 /// <see cref="LastAckedFrameSentAt"/>.
 /// </summary>
 internal sealed class Peer(IPeerSender sender)
@@ -30,10 +29,7 @@ internal sealed class Peer(IPeerSender sender)
     private long _publishedAckedFrameSentAt;
     private long _unackedBytes;
 
-    /// <summary>
-    /// The total size of the unacknowledged frames that were evicted from <c>_unackedFrames</c> because it was full. These bytes still
-    /// count towards <see cref="_unackedBytes"/>.
-    /// </summary>
+    /// <summary>Bytes of the frames evicted from a full <c>_unackedFrames</c>. They still count towards <c>_unackedBytes</c>.</summary>
     private long _evictedUnackedBytes;
 
     public int Node => sender.Node;
@@ -43,7 +39,6 @@ internal sealed class Peer(IPeerSender sender)
     /// <summary>The timestamp of the last frame received from the peer, or 0 if there was none.</summary>
     public long LastReceivedAt { get; private set; }
 
-    /// <summary>Whether this node must send the peer a frame in reply, even an empty one.</summary>
     public bool IsAckDue { get; private set; }
 
     public bool ShouldRequestAck { get; set; }
@@ -51,10 +46,7 @@ internal sealed class Peer(IPeerSender sender)
     /// <summary>The send timestamp of the latest frame that the peer has acknowledged, or 0 if none. May be read from any thread.</summary>
     public long LastAckedFrameSentAt => Volatile.Read(ref _publishedAckedFrameSentAt);
 
-    /// <summary>
-    /// Updates <see cref="LastAckedFrameSentAt"/>, so that other threads see the peer's latest acknowledgement. Call this only after
-    /// processing the messages that arrived in the same frame as the acknowledgement.
-    /// </summary>
+    /// <summary>Call this only after processing the messages that arrived in the same frame as the acknowledgement.</summary>
     public void PublishContact() => Volatile.Write(ref _publishedAckedFrameSentAt, _ackedFrameSentAt);
 
     public long AckRequestedAt { get; private set; }
@@ -67,8 +59,6 @@ internal sealed class Peer(IPeerSender sender)
 
     public bool HasThrottledGroups => _throttledGroups.Count > 0;
 
-    /// <summary>Processes the sequence number and acknowledgement in the header of a received frame.</summary>
-    /// <param name="hasLostFrames">Set to true if frames to or from the peer were lost.</param>
     /// <returns>False if the frame must be ignored because a newer one has already been received.</returns>
     public bool TryAccept(in FrameHeader header, long now, out bool hasLostFrames)
     {
@@ -103,10 +93,7 @@ internal sealed class Peer(IPeerSender sender)
 
     public int OutgoingFrameBytes => _outgoingFrame.WrittenCount;
 
-    /// <summary>
-    /// Returns true if the group must stop sending entries to this peer, because more than <c>maxBytes</c> bytes are unacknowledged. The
-    /// group is then added to a waiting list, so that it can be resumed later.
-    /// </summary>
+    /// <summary>A throttled group is added to a waiting list, so that it can be resumed later.</summary>
     public bool ThrottleIfFull(LoopGroup group, long maxBytes)
     {
         if (_unackedBytes + _outgoingFrame.WrittenCount <= maxBytes)
@@ -115,10 +102,7 @@ internal sealed class Peer(IPeerSender sender)
         return true;
     }
 
-    /// <summary>
-    /// Returns the groups that are waiting to send entries to this peer, and clears the waiting list. Returns no groups until the
-    /// unacknowledged bytes have fallen to half of <c>maxBytes</c>.
-    /// </summary>
+    /// <summary>Returns no groups until the unacknowledged bytes have fallen to half of <c>maxBytes</c>.</summary>
     public LoopGroup[] TakeResumableGroups(long maxBytes)
     {
         if (_throttledGroups.Count == 0 || _unackedBytes > maxBytes / 2)
@@ -152,7 +136,6 @@ internal sealed class Peer(IPeerSender sender)
         sender.Send(bytes);
     }
 
-    /// <summary>Returns the outgoing frame's buffer, reserving space for the header if the frame is new.</summary>
     private FrameBuffer GetFrameBuffer()
     {
         if (_outgoingFrame.WrittenCount == 0)

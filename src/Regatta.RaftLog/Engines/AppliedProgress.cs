@@ -1,9 +1,8 @@
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// Tracks a table's applied Raft index and revision on this node, and lets callers wait until either reaches a given value. Thread-safe,
-/// but only the code that applies entries may call <c>Advance</c>. The number of waiters is bounded by the node's limit on concurrent
-/// requests.
+/// Thread-safe, but only the code that applies entries may call <c>Advance</c>. The number of waiters is bounded by the node's limit on
+/// concurrent requests.
 /// </summary>
 internal sealed class AppliedProgress
 {

@@ -25,7 +25,7 @@ public abstract class ConsensusEngine
 
     public override string ToString() => Name;
 
-    /// <summary>Starts the engine on this node. The returned instance serves all of the node's Raft groups.</summary>
+    /// <summary>The returned instance serves all of the node's Raft groups.</summary>
     internal abstract INodeConsensus Start(EngineContext node);
 }
 
@@ -35,9 +35,7 @@ public abstract class ConsensusEngine
 /// </summary>
 internal interface INodeConsensus
 {
-    /// <summary>
-    /// Creates the Raft instance for a group. The instance is inactive until <see cref="IConsensus.StartAsync"/> is called.
-    /// </summary>
+    /// <summary>The instance is inactive until <see cref="IConsensus.StartAsync"/> is called.</summary>
     IConsensus Create(GroupReplica group);
 
     /// <summary>Runs the engine's periodic work, once per heartbeat interval. Must not block.</summary>
@@ -53,15 +51,11 @@ internal interface INodeConsensus
     void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message);
 }
 
-/// <summary>
-/// The node-wide dependencies of a consensus engine, such as the site's members, the log store, the options and the clock.
-/// </summary>
 /// <param name="ScratchPath">A directory for temporary files, which is emptied whenever the node starts.</param>
 internal sealed record EngineContext(
     long NodeId, SiteMembers Members, RaftLogStore Log, string ScratchPath, FailStop FailStop, GroupOptions Options, ILoggerFactory Loggers,
     TimeProvider Time);
 
-/// <summary>This node's replica of one Raft group, as passed to a consensus engine: its log, its applied index, and callbacks.</summary>
 /// <param name="Log">The group's Raft log, already opened.</param>
 internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress Progress)
 {

@@ -3,14 +3,11 @@ using Regatta.Transport;
 
 namespace Regatta.RaftLog.Engines;
 
-/// <summary>
-/// An engine-independent interface to one table's Raft group on this node. It replicates entries, confirms and transfers leadership, and
-/// changes the membership. Thread-safe.
-/// </summary>
+/// <summary>An engine-independent interface to one table's Raft group on this node. Thread-safe.</summary>
 /// <remarks>After disposal, the engine makes no more calls to the group's log or callbacks.</remarks>
 internal interface IConsensus : IAsyncDisposable
 {
-    /// <summary>Raised when the leader changes. The argument is the new leader's node id, or 0 if no leader is known.</summary>
+    /// <summary>The argument is the new leader's node id, or 0 if no leader is known.</summary>
     event Action<long>? LeaderChanged;
 
     /// <summary>The leader's node id, or 0 if no leader is known.</summary>
@@ -23,7 +20,6 @@ internal interface IConsensus : IAsyncDisposable
     /// <returns>The reason why the group must be restarted, or null if the engine is healthy.</returns>
     string? FindFault();
 
-    /// <summary>Starts this node's participation in the Raft group.</summary>
     /// <returns>True if this node is the only voter, and has therefore become the leader.</returns>
     Task<bool> StartAsync(CancellationToken cancellationToken);
 
@@ -39,7 +35,7 @@ internal interface IConsensus : IAsyncDisposable
     /// </summary>
     Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters waiters);
 
-    /// <summary>Sends the commit index to the followers. Called when there is no upcoming AppendEntries to carry it.</summary>
+    /// <summary>Called when there is no upcoming AppendEntries to carry it.</summary>
     void BroadcastCommit();
 
     /// <summary>Confirms with a majority that this node was still the leader at some point after the call began (ReadIndex).</summary>
@@ -53,7 +49,7 @@ internal interface IConsensus : IAsyncDisposable
     /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     long? GetLastQuorumContact();
 
-    /// <summary>Transfers the leadership to the given peer. Call this only when no proposed entry is pending.</summary>
+    /// <summary>Call this only when no proposed entry is pending.</summary>
     /// <returns>Null if the peer is now the leader; otherwise the reason for the failure.</returns>
     Task<string?> TransferLeadershipAsync(IPeer peer, CancellationToken cancellationToken);
 

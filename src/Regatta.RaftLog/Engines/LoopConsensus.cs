@@ -22,7 +22,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private IThreadPoolWorkItem? _scheduledBatcher;
     private LoopGroup? _group;
 
-    /// <summary>The Raft core to propose entries to. Set only while <see cref="IReplica.ProposeQueued"/> runs.</summary>
+    /// <summary>Set only while <see cref="IReplica.ProposeQueued"/> runs.</summary>
     private RaftCore? _proposingCore;
 
     public LoopConsensus(EngineContext context, ConsensusLoop loop, GroupReplica replica)
@@ -216,8 +216,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private partial void LogLeader(long group, long leader, long term);
 
     /// <summary>
-    /// Returns the reason to refuse a change of voters, or null if the change is safe. A node does not vote until it has learned that it
-    /// belongs to the group, so a majority of the proposed voters must have learned that already.
+    /// A node does not vote until it has learned that it belongs to the group, so a majority of the proposed voters must have learned that
+    /// already.
     /// </summary>
     private static string? ValidateVoters(RaftCore core, Membership next)
     {

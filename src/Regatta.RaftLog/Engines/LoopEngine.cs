@@ -30,7 +30,6 @@ internal sealed class LoopEngine : ConsensusEngine
         return new NodeLoop(node, loop);
     }
 
-    /// <summary>The running engine of one node: creates groups for its consensus loop, and passes received frames to the loop.</summary>
     private sealed class NodeLoop(EngineContext node, ConsensusLoop loop) : INodeConsensus
     {
         public IConsensus Create(GroupReplica group) => new LoopConsensus(node, loop, group);

@@ -3,10 +3,7 @@ using System.Text;
 
 namespace Regatta.RaftLog.Engines;
 
-/// <summary>
-/// Encodes and decodes small messages between nodes: lists of numbers, and call results (an answer, or a failure with its reason).
-/// Malformed bytes cause an <see cref="InvalidDataException"/>.
-/// </summary>
+/// <summary>Malformed bytes cause an <see cref="InvalidDataException"/>.</summary>
 /// <remarks>Layout of a list: <c>[format u8 = 1]</c>, then each number as i64 LE.</remarks>
 internal static class PeerMessageCodec
 {

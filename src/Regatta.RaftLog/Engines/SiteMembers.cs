@@ -46,7 +46,7 @@ internal sealed class SiteMembers
     /// </summary>
     public bool IsPreferredLeader(long groupId) => Ids is var ids && ids[(int)(groupId % ids.Length)] == _localId;
 
-    /// <summary>Replaces the set of nodes. Call from one thread at a time.</summary>
+    /// <summary>Call from one thread at a time.</summary>
     /// <param name="ids">The new node ids. This node's id is added if it is missing.</param>
     public void Set(IEnumerable<long> ids)
     {

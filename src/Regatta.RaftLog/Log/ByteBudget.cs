@@ -15,10 +15,7 @@ public sealed class ByteBudget(long maxBytes)
 
     public bool HasWaiters => Volatile.Read(ref _waiterCount) > 0;
 
-    /// <summary>
-    /// Tries to reserve the given number of bytes without waiting. Returns false if too few are free, or if other callers are already
-    /// waiting.
-    /// </summary>
+    /// <summary>Returns false if too few are free, or if other callers are already waiting.</summary>
     public bool TryReserve(long bytes)
     {
         lock (_gate)
@@ -30,18 +27,14 @@ public sealed class ByteBudget(long maxBytes)
         }
     }
 
-    /// <summary>
-    /// Reserves the given number of bytes immediately, even if that exceeds the limit. Intended for callers that cannot wait.
-    /// </summary>
+    /// <summary>Reserves immediately, even beyond the limit, for callers that cannot wait.</summary>
     public void ForceReserve(long bytes)
     {
         lock (_gate)
             _reservedBytes += bytes;
     }
 
-    /// <summary>
-    /// Reserves the given number of bytes, and waits if too few are free. The caller must return them with <see cref="Release"/>.
-    /// </summary>
+    /// <summary>The caller must return the bytes with <see cref="Release"/>.</summary>
     public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken)
     {
         Waiter waiter;

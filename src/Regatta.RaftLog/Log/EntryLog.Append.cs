@@ -2,7 +2,6 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.RaftLog.Log;
 
-// Appends entries that this node proposes or receives from a leader, and updates the log when a snapshot is installed.
 internal sealed partial class EntryLog
 {
     /// <summary>
@@ -120,7 +119,6 @@ internal sealed partial class EntryLog
     /// Records that the table's data has moved to a new database. The last entry applied to that database must already be committed in this
     /// log. Completes when the record is synced.
     /// </summary>
-    /// <param name="stateId">The id of the new database.</param>
     public Task SetTableCopyIdAsync(UInt128 stateId)
     {
         lock (_gate)
@@ -131,8 +129,7 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reserves space for a record in the budget for unsynced bytes, which all groups share. Waits if too little is free, so that a slow
-    /// disk delays proposals instead of exhausting memory.
+    /// All groups share the budget. Waits if too little is free, so that a slow disk delays proposals instead of exhausting memory.
     /// </summary>
     public ValueTask ReserveUnsyncedBytesAsync(long bytes, CancellationToken cancellationToken) =>
         store.UnsyncedBytesBudget.ReserveAsync(bytes, cancellationToken);

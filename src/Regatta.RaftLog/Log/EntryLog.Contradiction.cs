@@ -8,8 +8,6 @@ internal sealed partial class EntryLog
     /// conflict means that some node has lost synced data, as when an older backup is restored.
     /// </summary>
     /// <param name="term">The leader's term.</param>
-    /// <param name="prevIndex">Index of the entry before the first one in the message.</param>
-    /// <param name="prevTerm">The term of the entry that precedes the message's entries (prevLogTerm).</param>
     /// <param name="contents">The entries, as <see cref="ReadContent"/> returns them.</param>
     public bool ConflictsWithCommitted(long term, long prevIndex, long prevTerm, IEnumerable<ReadOnlyMemory<byte>> contents)
     {

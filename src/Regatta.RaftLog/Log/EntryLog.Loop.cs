@@ -12,18 +12,14 @@ internal sealed partial class EntryLog
     private readonly List<(long First, long Term)> _termRuns = [];
 
     /// <summary>
-    /// Whether to evict entries from memory as soon as they are applied, so that the garbage collector frees them in generation 0. The
-    /// consensus loop rarely needs them again: it keeps its own record of each entry's term, and reads applied entries only to send them to
-    /// a lagging follower.
+    /// Evicting entries as soon as they are applied lets the garbage collector free them in generation 0. The consensus loop rarely needs
+    /// them again: it keeps its own record of each entry's term, and reads applied entries only to send them to a lagging follower.
     /// </summary>
     private bool _evictsApplied;
 
-    /// <summary>
-    /// Whether the total size of the node's unsynced entries has reached its limit, in which case new proposals should wait.
-    /// </summary>
     public bool IsSyncBacklogFull => store.UnsyncedBytesBudget.ReservedBytes >= store.Options.MaxPendingBytes;
 
-    /// <summary>Creates the group's Raft core from this log. Call after <see cref="Open"/>.</summary>
+    /// <summary>Call after <see cref="Open"/>.</summary>
     /// <param name="initialMembership">The membership to use if the log records none.</param>
     public RaftCore CreateCore(int node, Membership initialMembership, FlowControlOptions options)
     {
@@ -84,7 +80,7 @@ internal sealed partial class EntryLog
         return LogRecord.GetWireContent(store.ReadEntry(group, index));
     }
 
-    /// <summary>Advances the commit index to <paramref name="index"/>. The entries up to it must already be synced on this node.</summary>
+    /// <summary>The entries up to <paramref name="index"/> must already be synced on this node.</summary>
     public void AdvanceCommit(long index)
     {
         lock (_gate)

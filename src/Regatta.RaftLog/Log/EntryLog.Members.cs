@@ -6,7 +6,7 @@ internal sealed partial class EntryLog
     /// <summary>The membership changes in the log, sorted by index. The first item can be the snapshot's membership.</summary>
     private readonly List<(long Index, GroupMembers Members)> _memberChanges = [];
 
-    /// <summary>The latest committed membership. Null if the group still has the site's original nodes.</summary>
+    /// <summary>Null if the group still has the site's original nodes.</summary>
     public GroupMembers? CommittedMembers
     {
         get

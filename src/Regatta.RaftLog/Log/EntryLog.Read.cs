@@ -2,7 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.RaftLog.Log;
 
-// Reads entries: to load the log at start, to replicate them to followers, and to apply them to the table.
 internal sealed partial class EntryLog
 {
     /// <summary>
@@ -179,8 +178,5 @@ internal sealed partial class EntryLog
     }
 }
 
-/// <summary>The result of reading a range of a Raft log: the entries, or the point up to which the log was compacted.</summary>
 /// <param name="Entries">The entries, or null if the first requested entry was compacted.</param>
-/// <param name="SnapshotIndex">Index of the last compacted entry.</param>
-/// <param name="SnapshotTerm">The term of the last compacted entry.</param>
 internal readonly record struct LogReadResult(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);

@@ -65,7 +65,6 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
             return _vote == 0 || _vote == candidate;
     }
 
-    /// <summary>Returns the last index and the commit index, provided that the given term is still the current one.</summary>
     /// <returns>Null if the term has changed.</returns>
     public (long LastIndex, long CommitIndex)? GetIndexesInTerm(long term)
     {
@@ -74,9 +73,6 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
             return _hardState.Term == term ? (_lastIndex, _commitIndex) : null;
     }
 
-    /// <summary>
-    /// Whether a candidate's log, given by its last index and term, is at least as up to date as this log (Raft's election restriction).
-    /// </summary>
     public bool IsUpToDate(long lastIndex, long lastTerm)
     {
         lock (_gate)
@@ -86,7 +82,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         }
     }
 
-    /// <summary>Changes the term and vote. The new values become visible, and the task completes, once they are synced.</summary>
+    /// <summary>The new values become visible, and the task completes, once they are synced.</summary>
     public async ValueTask<HardState> SetTermAsync(Func<HardState, HardState> change)
     {
         HardState next;
@@ -114,10 +110,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         return next;
     }
 
-    /// <summary>
-    /// Returns a task that completes when the entry at the given index is synced. If the entry is no longer cached in memory, the task is
-    /// already complete.
-    /// </summary>
+    /// <summary>If the entry is no longer cached in memory, the task is already complete.</summary>
     public Task GetSyncTask(long index)
     {
         lock (_gate)
@@ -158,9 +151,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         return count;
     }
 
-    /// <summary>
-    /// Detaches the proposals from the applied entries in the given index range, so that the proposals can be garbage collected.
-    /// </summary>
+    /// <summary>Lets the proposals of applied entries be garbage collected.</summary>
     public void DetachProposals(long from, long to)
     {
         lock (_gate)
@@ -192,7 +183,6 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     /// <summary>
     /// Removes and returns the proposals that have not been applied, so that their callers can be told that the outcome is unknown.
     /// </summary>
-    /// <param name="uncommittedOnly">If true, takes only the proposals that are not committed yet.</param>
     public List<ProposedEntry> TakeProposals(bool uncommittedOnly = false)
     {
         List<ProposedEntry> proposals = [];
@@ -294,7 +284,6 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 }
 
-/// <summary>The first, last and commit index of a group's Raft log, and its size.</summary>
 /// <param name="FirstIndex">Index of the first entry that is not compacted.</param>
 /// <param name="Bytes">Size of the log's entries, accurate to about 64 KiB.</param>
 internal readonly record struct LogBounds(long FirstIndex, long LastIndex, long CommitIndex, long Bytes);

@@ -3,8 +3,7 @@ using Regatta.Raft.Core;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>The payload of a membership change in the Raft log: the group's voters and learners, and an opaque note.</summary>
-/// <remarks>Layout: <c>[format u8 = 1][voters u64 LE][learners u64 LE][note]</c>.</remarks>
+/// <remarks>Layout: <c>[format u8 = 1][voters u64 LE][learners u64 LE][metadata]</c>.</remarks>
 /// <param name="Membership">The voters and learners; empty if this node has yet to learn them from a leader.</param>
 /// <param name="Metadata">
 /// Bytes that the log stores for its caller and does not interpret. Each later membership change repeats or replaces them.

@@ -2,16 +2,12 @@ using System.Buffers.Binary;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// A Raft group's persistent metadata: term, vote, last compacted entry, and the id of the table's current database on disk. It is one
-/// record, so it changes atomically.
-/// </summary>
+/// <summary>One record, so that all its fields change atomically.</summary>
 /// <remarks>
 /// Stored under index 0 as <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128
 /// LE][vote i64 LE]</c>, followed by <see cref="Members"/>.
 /// </remarks>
-/// <param name="Term">Raft's currentTerm.</param>
-/// <param name="Vote">The id of the node that this node voted for in the current term (Raft's votedFor), or 0 if it has not voted.</param>
+/// <param name="Vote">The node id, or 0 if this node has not voted in the current term.</param>
 /// <param name="SnapshotIndex">The index of the last compacted entry, or 0 if nothing was compacted.</param>
 /// <param name="SnapshotTerm">The term of the last compacted entry, needed for Raft's consistency check of the entry after it.</param>
 internal readonly record struct HardState(long Term, long Vote, long SnapshotIndex, long SnapshotTerm)
@@ -49,7 +45,7 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
         return record;
     }
 
-    /// <summary>Decodes a hard state record. Returns null on success, otherwise a description of the damage.</summary>
+    /// <summary>Returns null on success, otherwise a description of the damage.</summary>
     public static string? Decode(ReadOnlySpan<byte> record, long group, out HardState state)
     {
         state = default;

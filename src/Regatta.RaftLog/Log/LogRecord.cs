@@ -3,7 +3,6 @@ using System.IO.Hashing;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Encodes Raft log entries as records for storage on disk, and verifies their checksums.</summary>
 /// <remarks>
 /// Layout: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers the rest of the record. It
 /// also covers the record's key (group and index), to detect a record that is stored under the wrong key.
@@ -24,10 +23,7 @@ internal static class LogRecord
     private const int FlagsOffset = FormatOffset + 1;
     private const int TermOffset = FlagsOffset + 1;
 
-    /// <summary>
-    /// Creates a record with its checksum unset. The checksum covers the index, so <see cref="WriteChecksum"/> sets it once the index is
-    /// known.
-    /// </summary>
+    /// <summary>The checksum covers the index, so it stays unset until <see cref="WriteChecksum"/> is called.</summary>
     public static byte[] Create(long term, bool isConfiguration, ReadOnlySpan<byte> payload)
     {
         byte[] record = GC.AllocateUninitializedArray<byte>(HeaderBytes + payload.Length);
@@ -109,9 +105,7 @@ internal static class LogRecord
 
     public static ReadOnlyMemory<byte> GetPayload(byte[] record) => record.AsMemory(HeaderBytes);
 
-    /// <summary>
-    /// Computes the XXH3 checksum of an entry or a hard state record. It covers the record's key and all bytes after the checksum field.
-    /// </summary>
+    /// <summary>Covers the record's key and all bytes after the checksum field.</summary>
     public static ulong ComputeChecksum(ReadOnlySpan<byte> record, long group, long index)
     {
         Span<byte> keyAndHash = stackalloc byte[LogKey.Bytes + sizeof(ulong)];

@@ -14,7 +14,6 @@ internal sealed class LogSizeEstimator
     private long _compactedBytes;
     private long _totalAppendedBytes;
 
-    /// <summary>The approximate size of the log in bytes.</summary>
     public long Bytes => _totalAppendedBytes - _compactedBytes;
 
     public void Append(long index, int bytes)
@@ -52,7 +51,6 @@ internal sealed class LogSizeEstimator
         return position < 0 ? 0 : _runningTotals[position].Index;
     }
 
-    /// <summary>Records that the entries up to and including <paramref name="index"/> were compacted.</summary>
     public void Compact(long index)
     {
         int position = MarkAtOrBelow(index);
@@ -71,7 +69,7 @@ internal sealed class LogSizeEstimator
         _lastIndex = lastIndex;
     }
 
-    /// <summary>Records that the log was emptied. Its next entry will have index <paramref name="lastIndex"/> + 1.</summary>
+    /// <summary>The next entry will have index <paramref name="lastIndex"/> + 1.</summary>
     public void Reset(long lastIndex)
     {
         _runningTotals.Clear();

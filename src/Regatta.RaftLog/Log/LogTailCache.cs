@@ -1,14 +1,11 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// An in-memory cache of a Raft log's newest entries. It holds every entry from index <see cref="FirstIndex"/> through
-/// <see cref="LastIndex"/>. Not thread-safe.
-/// </summary>
+/// <summary>Holds every entry from index <see cref="FirstIndex"/> through <see cref="LastIndex"/>. Not thread-safe.</summary>
 internal sealed class LogTailCache
 {
     /// <summary>
-    /// The minimum number of empty slots that is worth removing. Evicted entries leave empty slots at the front of <c>_slots</c>, which are
-    /// removed once they reach this number and make up half of the list.
+    /// Evicted entries leave empty slots at the front of <c>_slots</c>, which are removed once they reach this number and make up half of
+    /// the list.
     /// </summary>
     private const int MinReclaimSlots = 256;
 
@@ -22,7 +19,6 @@ internal sealed class LogTailCache
 
     public int Count => _slots.Count - _evictedCount;
 
-    /// <summary>The total size of the cached records in bytes.</summary>
     public long Bytes { get; private set; }
 
     public StoredEntry this[long index] => _slots[_evictedCount + (int)(index - FirstIndex)];
@@ -79,9 +75,7 @@ internal sealed class LogTailCache
         FirstIndex = first;
     }
 
-    /// <summary>
-    /// Drops an entry's reference to its proposal, so that the proposal can be garbage collected once its callers are answered.
-    /// </summary>
+    /// <summary>Lets the proposal be garbage collected once its callers are answered.</summary>
     public void DetachProposal(long index)
     {
         int slot = _evictedCount + (int)(index - FirstIndex);

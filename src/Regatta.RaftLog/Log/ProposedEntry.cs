@@ -2,10 +2,7 @@ using Regatta.Core.Apply;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// Links a log entry that was proposed on this node to the callers that wait for its result. The log keeps this object next to the entry,
-/// so that the callers can be answered when the entry is applied.
-/// </summary>
+/// <summary>The log keeps this object next to the entry, so that the callers can be answered when the entry is applied.</summary>
 internal sealed class ProposedEntry(IProposalWaiters waiters)
 {
     public IProposalWaiters Waiters => waiters;

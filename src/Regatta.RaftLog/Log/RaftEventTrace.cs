@@ -25,7 +25,7 @@ internal sealed class RaftEventTrace(long node, int memberCount, Stream output) 
     private long _sequence;
     private bool _isClosed;
 
-    /// <summary>Creates a trace that writes to a new file in the given directory. Each run of the node gets its own file.</summary>
+    /// <summary>Each run of the node gets its own file.</summary>
     /// <exception cref="IOException">The file cannot be created.</exception>
     public static RaftEventTrace Open(string directory, long node, int memberCount)
     {
@@ -54,7 +54,7 @@ internal sealed class RaftEventTrace(long node, int memberCount, Stream output) 
         }
     }
 
-    /// <summary>Records that the writer has started a group commit. Operations queued later belong to the next one.</summary>
+    /// <summary>Operations queued after this event belong to the next group commit.</summary>
     public void RecordSyncStarted(long groupCommit) => Write("taken", groupCommit);
 
     public void RecordSynced(long groupCommit) => Write("synced", groupCommit);
@@ -67,12 +67,10 @@ internal sealed class RaftEventTrace(long node, int memberCount, Stream output) 
     /// </summary>
     public void RecordAckSent(long group, long term, long index) => Write("matched", group, term, index);
 
-    /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>
     public void RecordAckReceived(long group, long term, long member, long index) => Write("counted", group, term, member, index);
 
     public void RecordCommitted(long group, long index) => Write("committed", group, index);
 
-    /// <summary>Records that the group's entries up to the given index have been applied to its table.</summary>
     /// <param name="states">
     /// The newly applied revisions, each with the hash of the table's history at that revision. The latest revision comes first. Earlier
     /// ones are included only if they are still in the changelog.
@@ -88,7 +86,7 @@ internal sealed class RaftEventTrace(long node, int memberCount, Stream output) 
         }
     }
 
-    /// <summary>Closes the trace. Later events are ignored.</summary>
+    /// <summary>Later events are ignored.</summary>
     public void Dispose()
     {
         lock (_gate)

@@ -69,7 +69,6 @@ internal sealed class RaftLogStore : IDisposable
     /// <inheritdoc cref="RaftLogWriter.IsSyncSlow"/>
     public bool IsSyncSlow => _writer.IsSyncSlow;
 
-    /// <summary>Opens or creates the Raft log's database in the given directory, and starts its writer thread.</summary>
     /// <param name="trace">An optional trace of Raft events. The caller keeps ownership of it.</param>
     /// <exception cref="InvalidDataException">A file is damaged: a checksum does not match, or a write-ahead log is truncated.</exception>
     /// <exception cref="IOException">The files cannot be read or written.</exception>
@@ -133,7 +132,7 @@ internal sealed class RaftLogStore : IDisposable
         return groups;
     }
 
-    /// <summary>Reads a group's term, vote and snapshot index. Returns null if the log has no record of the group.</summary>
+    /// <summary>Returns null if the log has no record of the group.</summary>
     /// <exception cref="InvalidDataException">The record is damaged.</exception>
     public HardState? ReadHardState(long group)
     {
@@ -268,10 +267,7 @@ internal sealed class RaftLogStore : IDisposable
             ? $" in the file '{path}'"
             : "";
 
-    /// <summary>
-    /// Returns the number of synced write batches (group commits) in the database. Throws if it is below the count that <c>SyncCounter</c>
-    /// keeps in a separate file, because that means that synced writes were lost.
-    /// </summary>
+    /// <summary>Throws if the database has fewer group commits than <c>SyncCountFile</c>, because then synced writes were lost.</summary>
     /// <param name="newestWal">
     /// The file to name in the error: the write-ahead log that was newest before the database was opened. Null if there was none.
     /// </param>

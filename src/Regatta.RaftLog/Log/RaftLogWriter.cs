@@ -165,7 +165,6 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    /// <summary>Blocks until operations are queued, the consensus loop needs to run, or the writer is told to stop.</summary>
     /// <returns>False if the writer is stopping and has nothing left to write.</returns>
     private bool WaitForWork()
     {
@@ -184,7 +183,6 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    /// <summary>Dequeues all pending operations, so that the writer thread can write them as one batch.</summary>
     /// <returns>The operations and the task to complete once they are synced, or null if the queue is empty.</returns>
     private (List<LogOp> Ops, TaskCompletionSource GroupCommit)? TakeGroupCommit()
     {

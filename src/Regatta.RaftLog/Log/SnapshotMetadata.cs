@@ -1,11 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Describes a snapshot to install in a Raft log: the database that holds it, and its last entry.</summary>
 /// <param name="TableCopyId">
 /// The id of the table's new database, or null to keep the current one. See <see cref="Storage.DataDirectory.TableCopyStore"/>.
 /// </param>
-/// <param name="Index">Index of the last entry that the snapshot contains.</param>
-/// <param name="Term">The term of the snapshot's last entry.</param>
 internal readonly record struct SnapshotMetadata(UInt128? TableCopyId, long Index, long Term)
 {
     /// <summary>The current term of the node that sent the snapshot. If this node's term is lower, it advances to this term.</summary>

@@ -1,8 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>A Raft log entry in memory: its encoded record, a task for its disk sync, and its proposal if this node proposed it.</summary>
 /// <param name="record">The encoded entry. See <see cref="LogRecord"/>.</param>
-/// <param name="syncTask">Completes when the record is synced.</param>
 /// <param name="proposal">The link to the callers that wait for the entry; null if none wait on this node.</param>
 internal readonly struct StoredEntry(byte[] record, Task syncTask, ProposedEntry? proposal)
 {

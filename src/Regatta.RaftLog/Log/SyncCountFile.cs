@@ -34,7 +34,6 @@ internal sealed class SyncCountFile : IDisposable
     /// <summary>A lower bound on the number of write batches that have been synced to the Raft log. May be read from any thread.</summary>
     public long Count => Volatile.Read(ref _count);
 
-    /// <summary>Opens the counter file in the given directory, or creates it if it does not exist.</summary>
     /// <exception cref="InvalidDataException">The file is damaged.</exception>
     public static SyncCountFile Open(string directory)
     {

@@ -1,9 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// Finds the path of a damaged RocksDB write-ahead log, for error messages. RocksDB's own error names a damaged SST file, but not a damaged
-/// write-ahead log.
-/// </summary>
+/// <summary>RocksDB's own error names a damaged SST file, but not a damaged write-ahead log.</summary>
 internal static class WalFileFinder
 {
     private const string RocksLogDamageText = ": dropping ";

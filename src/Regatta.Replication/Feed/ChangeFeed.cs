@@ -16,7 +16,6 @@ namespace Regatta.Replication.Feed;
 /// The caller must run a read barrier (Raft's ReadIndex) before reading the feed. Otherwise, if this node is lagging, it could wrongly
 /// report that the follower is ahead.
 /// </remarks>
-/// <param name="incarnation">The table's identity, which changes when the table is deleted and created again.</param>
 /// <param name="batchBytes">
 /// The approximate size limit of one <see cref="FeedItem.Commands"/>, in bytes. A revision that exceeds it is sent alone.
 /// </param>

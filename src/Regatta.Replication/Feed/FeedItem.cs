@@ -37,7 +37,6 @@ public abstract record FeedItem
     /// The follower's table has a different history from the leader site's. Either the table was recreated, or the two sites applied
     /// different changes up to the follower's revision.
     /// </summary>
-    /// <param name="LeaderIncarnation">Incarnation of the leader site's table.</param>
     public sealed record Diverged(Incarnation LeaderIncarnation) : FeedItem;
 }
 

@@ -40,7 +40,7 @@ public sealed class GoSnapshotWriter : IDisposable
         _snappy = new SnappyStream(_compressedOutput, CompressionMode.Compress, leaveOpen: true);
     }
 
-    /// <summary>Produces the next chunk of the snapshot. Every chunk except the last is at least <c>minBytes</c> bytes long.</summary>
+    /// <summary>Every chunk except the last is at least <c>minBytes</c> bytes long.</summary>
     /// <param name="bytes">The chunk, which is valid until the next call.</param>
     /// <returns>False if the whole snapshot has already been read.</returns>
     public bool TryRead(int minBytes, out ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)

@@ -10,7 +10,6 @@ namespace Regatta.Replication.Freshness;
 /// </remarks>
 public sealed class TableFreshness(ITableGroup group)
 {
-    /// <summary>Used in place of a timestamp when it is not yet known how stale the table is.</summary>
     public const long UnknownTimestamp = long.MinValue;
 
     /// <summary>
@@ -82,7 +81,7 @@ public sealed class TableFreshness(ITableGroup group)
         }
     }
 
-    /// <summary>Adds a watermark received from the leader site. Watermarks can arrive in any order.</summary>
+    /// <summary>Watermarks can arrive in any order.</summary>
     public void AddRemoteWatermark(in FreshnessWatermark watermark)
     {
         lock (_gate)

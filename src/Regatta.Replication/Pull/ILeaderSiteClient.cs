@@ -4,13 +4,9 @@ using Regatta.Security;
 
 namespace Regatta.Replication.Pull;
 
-/// <summary>
-/// The client that a follower site uses to list the leader site's tables and stream their changes. Tests use a simulated implementation.
-/// Thread-safe.
-/// </summary>
+/// <summary>Thread-safe.</summary>
 public interface ILeaderSiteClient
 {
-    /// <summary>Fetches the leader site's table names, and the id that tells its history apart from that of unrelated sites.</summary>
     /// <exception cref="LeaderSiteException">The leader site does not answer.</exception>
     Task<LeaderSiteTables> ListTablesAsync(CancellationToken cancellationToken);
 
@@ -34,11 +30,9 @@ public interface ILeaderSiteClient
     Task<bool> RequestHistoryBreakAsync(string table, Guid history, long aboveRevision, CancellationToken cancellationToken);
 }
 
-/// <summary>The leader site's table names and history id.</summary>
 /// <param name="HistoryId">
 /// The random id that was generated when the first leader site was created. Null if the leader site runs Go Regatta, which has no such id.
 /// </param>
-/// <param name="Names">The names of its tables.</param>
 public sealed record LeaderSiteTables(Guid? HistoryId, IReadOnlyList<string> Names)
 {
     /// <summary>The reserved table name that follower sites use to pull the catalogue. No other table can have this name.</summary>
@@ -60,23 +54,20 @@ public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision,
     public bool IsStaged { get; init; }
 }
 
-/// <summary>Why a request to the leader site failed.</summary>
 public enum LeaderSiteFailure
 {
     /// <summary>The leader site is unreachable or temporarily not serving. The request can be retried.</summary>
     Unreachable,
 
-    /// <summary>The leader site has no such table.</summary>
     NoTable,
 
-    /// <summary>The leader site refuses the request.</summary>
     Refused,
 
     /// <summary>A snapshot is needed and could not be fetched.</summary>
     NoSnapshot,
 }
 
-/// <summary>A request to the leader site failed. The message tells the operator why, and names the address.</summary>
+/// <summary>The message tells the operator why, and names the address.</summary>
 public sealed class LeaderSiteException(LeaderSiteFailure failure, string message, Exception? cause = null)
     : Exception(UntrustedText.SanitizeLine(message), cause)
 {

@@ -11,7 +11,6 @@ public interface ISnapshotSource
     /// resumes it.
     /// </summary>
     /// <param name="table">The table's name at the leader site.</param>
-    /// <param name="minRevision">Minimum revision of the snapshot.</param>
     /// <returns>The command that installs the snapshot. The caller proposes it to the table's Raft group.</returns>
     /// <exception cref="IOException">No snapshot is available now. The message says why.</exception>
     /// <exception cref="TimeoutException">The leader site did not answer.</exception>

@@ -1,12 +1,10 @@
 namespace Regatta.Replication.Pull;
 
-/// <summary>State of a table's replication at a follower site.</summary>
 public enum PullState
 {
     /// <summary>The table has caught up with the leader site's last reported revision, and the change stream is open.</summary>
     Following,
 
-    /// <summary>The table lags behind the leader site and is catching up.</summary>
     CatchingUp,
 
     /// <summary>This site is fetching a snapshot, for example because the leader site has compacted the changes that it needs.</summary>
@@ -21,10 +19,8 @@ public enum PullState
     /// <summary>The table has diverged from the leader site's. It still serves reads, but replication has stopped.</summary>
     Fenced,
 
-    /// <summary>The leader site does not answer.</summary>
     LeaderUnreachable,
 
-    /// <summary>The leader site refuses the request.</summary>
     Refused,
 }
 
@@ -36,5 +32,5 @@ public sealed record PullStatus(PullState State, string Reason, long LeaderSiteR
 
 /// <summary>A condition that temporarily stops a table from applying replicated changes or snapshots.</summary>
 /// <param name="Reason">The explanation for the operator. Empty if the wait is routine.</param>
-/// <param name="Changed">Completes when the hold may have ended.</param>
+/// <param name="Changed">Completes when the pause may have ended.</param>
 public sealed record PullPause(string Reason, Task Changed);

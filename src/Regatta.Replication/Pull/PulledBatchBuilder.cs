@@ -18,7 +18,7 @@ internal sealed class PulledBatchBuilder(Incarnation incarnation, long revision,
     /// <summary>The revision that the table will reach once all batches returned so far are applied.</summary>
     public long LastBatchedRevision { get; private set; } = revision;
 
-    /// <summary>Builds the next batch from the received commands. Returns null if they contain no new revision.</summary>
+    /// <summary>Returns null if the commands contain no new revision.</summary>
     /// <exception cref="InvalidDataException">The revisions are not in ascending order, or too many are missing.</exception>
     public ReplicatedBatch? NextBatch(ImmutableArray<RevisionedCommand> items)
     {

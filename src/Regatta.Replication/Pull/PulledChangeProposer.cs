@@ -17,7 +17,7 @@ namespace Regatta.Replication.Pull;
 /// That batch would fail, but our second would be applied on top of the wrong changes.
 /// </remarks>
 /// <param name="maxBytes">Roughly how many bytes of commands to buffer. A larger batch is accepted only if the buffer is empty.</param>
-/// <param name="cancelOnFailure">The window cancels this when a batch fails.</param>
+/// <param name="cancelOnFailure">Cancelled when a batch fails.</param>
 /// <param name="stopping">Cancelled when the puller stops.</param>
 internal sealed class PulledChangeProposer(
     ITableGroup group, long maxBytes, CancellationTokenSource cancelOnFailure, CancellationToken stopping)
@@ -93,7 +93,6 @@ internal sealed class PulledChangeProposer(
         }
     }
 
-    /// <summary>Adds a batch to the buffer.</summary>
     /// <returns>True if <c>ProposeAsync</c> is not running, so the caller must start it.</returns>
     private bool Add(ReplicatedBatch batch, long bytes)
     {

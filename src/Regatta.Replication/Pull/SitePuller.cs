@@ -7,7 +7,6 @@ namespace Regatta.Replication.Pull;
 
 /// <summary>A table that a follower site replicates from the leader site, with its local Raft group.</summary>
 /// <param name="Name">The table's name at the leader site.</param>
-/// <param name="Incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGroup Group)
 {
     /// <summary>The epoch of the leader site that this site follows. The table's puller is restarted when the epoch changes.</summary>
@@ -23,8 +22,6 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 /// Runs a <c>TablePuller</c> for each table whose Raft group this node leads at a follower site. Starts and stops the pullers as tables and
 /// Raft leaders change. It is safe for two nodes to pull the same table at once. Thread-safe.
 /// </summary>
-/// <param name="getTargets">Returns the tables that are currently to be replicated.</param>
-/// <param name="nodeId">Id of this node.</param>
 /// <param name="snapshots">
 /// Fetches snapshots from the leader site. If null, a table that needs a snapshot stops replicating and reports why.
 /// </param>

@@ -9,10 +9,7 @@ public sealed partial class TablePuller
     // Avoids CancelAsync, which continues on the thread pool. Simulation tests must stay on one thread.
     private static void CancelNow(CancellationTokenSource source) => source.Cancel();
 
-    /// <summary>
-    /// Compacts the table to the given revision. Retries until the table has reached that revision and all nodes of this site support the
-    /// compact command.
-    /// </summary>
+    /// <summary>Retries until the table has reached the revision and all nodes of this site support the compact command.</summary>
     private async Task CompactAsync(Task previous, long revision, CancellationToken cancellationToken)
     {
         await previous.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -156,7 +156,6 @@ public sealed partial class TablePuller
                 IsDiverged: true);
     }
 
-    /// <summary>Why the change stream from the leader site cannot continue, and the state to report for it.</summary>
     /// <param name="IsDiverged">Both sites have the same table (it was not recreated), but their histories have diverged.</param>
     private readonly record struct PullInterruption(PullState State, string Reason, bool IsDiverged = false);
 }

@@ -14,7 +14,6 @@ namespace Regatta.Replication.Pull;
 /// </summary>
 /// <param name="group">The table's Raft group, which this node leads or led until just now.</param>
 /// <param name="name">The table's name at the leader site.</param>
-/// <param name="incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 /// <param name="comparesHistory">
 /// Whether to check that both sites have the same history of the table. False for a Go Regatta leader site, which does not support the
 /// check.
@@ -257,9 +256,7 @@ public sealed partial class TablePuller(
         return new FeedPosition(revision + 1, incarnation, chain) { FollowedEpoch = Epoch, TableEpoch = group.Reader.Epoch };
     }
 
-    /// <summary>Downloads a snapshot from the leader site and installs it.</summary>
     /// <param name="lastItem">The leader site's last message.</param>
-    /// <param name="minRevision">Minimum revision of the snapshot.</param>
     /// <param name="adoptRevision">
     /// If the operator has agreed to overwrite a diverged local table, that table's revision at the time. The installation fails if the
     /// revision has changed since. Null if the table is only catching up.
@@ -325,10 +322,7 @@ public sealed partial class TablePuller(
             LogWaits(name, group.GroupId, state, reason);
     }
 
-    /// <summary>
-    /// The table's replication state, the reason for any interruption, and the leader site's last reported revision. They form one
-    /// immutable record, so that other threads never see a partial update.
-    /// </summary>
+    /// <summary>These values form one immutable record, so that other threads never see a partial update.</summary>
     /// <param name="BehindBytes">Lag in bytes, as of the leader site's last message.</param>
     private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes);
 

@@ -26,9 +26,7 @@ public enum RelayRefusal
     Behind,
 }
 
-/// <summary>The state of a relay's copy of a table.</summary>
 /// <param name="Epoch">The latest epoch recorded in the copy.</param>
-/// <param name="IsInitialSyncDone">Whether the copy has finished its initial sync.</param>
 /// <param name="IsFenced">Whether the copy has diverged from the relay's upstream.</param>
 public readonly record struct RelayedTable(SiteEpoch Epoch, bool IsInitialSyncDone, bool IsFenced);
 

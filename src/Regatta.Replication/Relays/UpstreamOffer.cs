@@ -26,7 +26,7 @@ public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness
 
     public TimeSpan Latency { get; init; }
 
-    /// <summary>Returns a table's staleness at the upstream. A table that is not offered counts as staler than any offered table.</summary>
+    /// <summary>A table that is not offered counts as staler than any offered table.</summary>
     public TimeSpan StalenessOf(long table) => StalenessByGroup.GetValueOrDefault(table, 2 * UnknownStaleness);
 }
 

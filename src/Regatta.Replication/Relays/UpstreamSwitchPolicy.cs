@@ -33,7 +33,6 @@ public sealed class UpstreamSwitchPolicy(TimeSpan margin)
     /// <summary>Forgets a pending switch. Call this after switching upstreams, and when the node stops comparing them.</summary>
     public void Reset() => _betterUpstreamSince = null;
 
-    /// <summary>Compares the staleness that the upstreams report, and decides whether to switch now.</summary>
     /// <param name="local">The tables that the node needs, with their staleness on the node.</param>
     /// <param name="candidates">The possible upstreams. If several are equally good, the first is chosen.</param>
     /// <param name="current">

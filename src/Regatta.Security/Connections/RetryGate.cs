@@ -6,7 +6,6 @@ internal sealed class RetryGate(Backoff backoff)
     private readonly Lock _gate = new();
     private (long At, TimeSpan Delay)? _lastFailure;
 
-    /// <summary>Whether the next attempt may start.</summary>
     public bool CanRetry(TimeProvider time)
     {
         lock (_gate)

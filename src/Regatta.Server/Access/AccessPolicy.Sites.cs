@@ -30,10 +30,7 @@ internal sealed partial record AccessPolicy
             : best;
     }
 
-    /// <summary>
-    /// Returns the placement (a site's list of allowed tables) that applies to a call, or null if none does. A caller that presents a
-    /// site's certificate cannot bypass that site's placement by using another port or by also sending a token.
-    /// </summary>
+    /// <summary>A caller with a site's certificate cannot bypass that site's placement by using another port or sending a token.</summary>
     public Placement? FindPlacement(Call call)
     {
         if (PlacementsBySitePattern.IsEmpty)
@@ -48,10 +45,7 @@ internal sealed partial record AccessPolicy
 
     public bool IsSiteForgotten(string site) => PlacementsBySitePattern.GetValueOrDefault(site) is { IsSiteForgotten: true };
 
-    /// <summary>
-    /// Returns an error if a site's placement (its list of allowed tables) forbids the access, or null otherwise. Access rules cannot
-    /// override a placement.
-    /// </summary>
+    /// <summary>Access rules cannot override a placement.</summary>
     public static ServerError? CheckPlacement(Placement? placement, RequiredAccess access)
     {
         bool isSiteWide = access is { Right: AccessRights.Follow or AccessRights.Forward, Table: AccessRule.AllTables };
@@ -83,10 +77,7 @@ internal sealed partial record AccessPolicy
 
     public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.AppliesTo(site));
 
-    /// <summary>
-    /// Builds the error message for a site that lacks a right. Except for <c>promote</c>, the message suggests a command that adds just the
-    /// missing right.
-    /// </summary>
+    /// <summary>Except for <c>promote</c>, the message suggests a command that adds just the missing right.</summary>
     private string DescribeMissingRight(Caller site, AccessRights right)
     {
         string message = $"the node {site} lacks the right '{AccessRule.FormatRights(right)}'";

@@ -65,9 +65,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     }
 
     /// <summary>
-    /// Returns an error if the caller is not allowed to list tables, nodes and sites, or null otherwise. Any authenticated caller is
-    /// allowed. Anonymous callers are allowed if there are no rules, or if a rule grants some right to everybody. Rights that are meant for
-    /// sites do not count.
+    /// Any authenticated caller is allowed. Anonymous callers are allowed if there are no rules, or if a rule grants some right to
+    /// everybody. Rights that are meant for sites do not count.
     /// </summary>
     public ServerError? CheckListing(Caller caller) => CheckAuthenticated(caller, ListingActionText);
 
@@ -100,10 +99,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
                 + "but no access rule names you; an administrator can add one with `regatta access grant`");
     }
 
-    /// <summary>
-    /// Returns an error if the caller would not be an administrator under the new rules, or null otherwise. This keeps a mistyped name from
-    /// locking everybody out.
-    /// </summary>
+    /// <summary>Refuses rules under which the caller is no administrator, so that a mistyped name cannot lock everybody out.</summary>
     public static ServerError? CheckAdminLockout(ImmutableArray<AccessRule> rules, Caller caller) =>
         rules.Any(rule => rule.IsFullAdmin && rule.AppliesTo(caller))
             ? null

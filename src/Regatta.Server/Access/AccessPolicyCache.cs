@@ -63,7 +63,7 @@ internal sealed partial class AccessPolicyCache(
                 : null)
         : null;
 
-    /// <summary>Loads the access rules from the catalogue. Call it once before the node starts serving requests.</summary>
+    /// <summary>Call it once before the node starts serving requests.</summary>
     /// <exception cref="InvalidDataException">The stored rules cannot be read.</exception>
     public void Load()
     {
@@ -85,10 +85,7 @@ internal sealed partial class AccessPolicyCache(
             Load();
     }
 
-    /// <summary>
-    /// Periodically looks for OpenID Connect ID tokens that are no longer valid. If it finds any, it makes all open streams check access
-    /// again. Runs until cancelled.
-    /// </summary>
+    /// <summary>Makes all open streams check access again when an ID token becomes invalid. Runs until cancelled.</summary>
     public Task ExpireTokensAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         _ =>
         {

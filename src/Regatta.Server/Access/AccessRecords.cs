@@ -13,8 +13,7 @@ using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
 
-/// <summary>The base type of stored access rules and tokens. <c>AccessRecord</c> describes the record for operators.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
+/// <summary>The base type of stored access rules and tokens. <c>ToString</c> describes the record for operators.</summary>
 internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
 {
     /// <summary>
@@ -33,7 +32,6 @@ internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Form
 }
 
 /// <summary>An access rule as it is stored in the catalogue, in JSON.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights) : AccessRecord(Format, Who)
 {
     [JsonIgnore]
@@ -43,27 +41,19 @@ internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] 
         $"the rule for {Who} on {Tables}" + (Prefix.Length == 0 ? "" : $" with the prefix {Encoding.UTF8.GetString(Prefix)}");
 }
 
-/// <summary>
-/// The stored record of a bearer token: its owner and creation time. The token itself is not stored. Its hash is part of the record's key.
-/// </summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
+/// <summary>The token itself is not stored. Its hash is part of the record's key.</summary>
 internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created) : AccessRecord(Format, Who)
 {
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the token of {Who} from {Created:u}");
 }
 
-/// <summary>
-/// The stored form of a <see cref="Placement"/>, which limits the sites that match <c>Who</c> to the tables in <c>Only</c>. Its catalogue
-/// key is <c>access/site/WHO</c>.
-/// </summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
+/// <summary>Limits the sites that match <c>Who</c> to the tables in <c>Only</c>. Its key is <c>access/site/WHO</c>.</summary>
 internal sealed record PlacementRecord(
     int Format, string Who, ImmutableArray<string> Only,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] ImmutableArray<string>? Former = null)
     : AccessRecord(Format, Who);
 
 /// <summary>A revoked key. Its catalogue key is <c>access/revoked/HASH</c>, and it is never deleted.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="RevokedKey">The hash of the public key.</param>
 internal sealed record RevokedKeyRecord(int Format, string RevokedKey) : AccessRecord(Format, Who: "");
 
@@ -139,8 +129,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         key.StartsWith(PlacementPrefix) ? Encoding.UTF8.GetString(key[PlacementPrefix.Length..]) : null;
 
     /// <summary>
-    /// Whether a JSON entry in a backup's list of rules is a placement (a site's list of allowed tables) rather than a rule. Searching the
-    /// text for the property <c>only</c> is safe: quotes inside JSON strings are escaped, so a value cannot match.
+    /// Whether a JSON entry in a backup's list of rules is a placement rather than a rule. Searching the text for the property <c>only</c>
+    /// is safe: quotes inside JSON strings are escaped, so a value cannot match.
     /// </summary>
     public static bool IsPlacement(string json) => json.Contains("\"only\":[", StringComparison.Ordinal);
 
@@ -191,7 +181,6 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         : key.StartsWith(InvitationPrefix) ? Decode(value, Default.InvitationRecord)
         : Decode(value, Default.TokenRecord);
 
-    /// <summary>Builds the access policy from all access records in the catalogue.</summary>
     /// <exception cref="InvalidDataException">
     /// A record cannot be decoded. Such a record is never skipped, because that could allow access that should be denied.
     /// </exception>

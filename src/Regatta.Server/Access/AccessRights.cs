@@ -10,7 +10,6 @@ internal enum AccessRights
     /// <summary>Read and watch keys.</summary>
     Read = 1,
 
-    /// <summary>Put and delete keys.</summary>
     Write = 2,
 
     /// <summary>Create and delete tables, and change access rules. Implies every other right except Follow, Forward and Promote.</summary>

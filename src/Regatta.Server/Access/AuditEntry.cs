@@ -4,14 +4,12 @@ namespace Regatta.Server.Access;
 
 /// <summary>One line of the audit log: who made which call, with what result. It never contains keys, values or secrets.</summary>
 /// <param name="Who">The caller's name, or empty if unknown.</param>
-/// <param name="From">The caller's address.</param>
 /// <param name="Call">Service and method, such as <c>Tables.Delete</c>.</param>
 /// <param name="Table">The table's name, <c>*</c> for all tables, or empty if the call concerns no table.</param>
 /// <param name="Result">
 /// <c>OK</c>, a general error kind such as <c>PermissionDenied</c>, or <c>Admitted</c> if the line only records that a site was allowed to
 /// start the call.
 /// </param>
-/// <param name="Reason">Why the call failed.</param>
 /// <param name="Access">For calls that change access: the rule that is changed, or the owner of the tokens.</param>
 /// <param name="Omitted">How many refused or admitted calls were left out of the log since the previous line of the same kind.</param>
 internal sealed record AuditEntry(
@@ -32,10 +30,7 @@ internal sealed record AuditEntry(
     /// </summary>
     public string? Detail { get; init; }
 
-    /// <summary>
-    /// Returns a copy that records the error. Only the first line of the error message is kept, because later lines may quote keys and
-    /// values.
-    /// </summary>
+    /// <summary>Keeps only the first line of the error message, because later lines may quote keys and values.</summary>
     public AuditEntry WithError(ServerError error) =>
         this with { Result = error.GeneralKind.ToString(), Reason = error.Message.Split('\n')[0] };
 

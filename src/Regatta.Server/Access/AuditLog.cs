@@ -4,10 +4,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Regatta.Server.Access;
 
-/// <summary>
-/// Writes the audit log (who made which call) to a file, one JSON object per line. If writing fails, the node logs the failure and keeps
-/// serving calls. Thread-safe.
-/// </summary>
+/// <summary>Writes one JSON object per line. If that fails, the node logs the failure and keeps serving calls. Thread-safe.</summary>
 /// <remarks>
 /// Only the calls of trusted callers can rotate the file. Once it is half full, refusals go to FILE.refused, and the calls of untrusted
 /// callers to FILE.untrusted. A rate limit alone would only delay the loss of old lines.
@@ -50,9 +47,7 @@ internal sealed class AuditLog : IAsyncDisposable
 
     public bool IncludesWrites { get; }
 
-    /// <summary>
-    /// Records a refused call. Refusals above the rate limit are only counted, and the next logged refusal reports the count.
-    /// </summary>
+    /// <summary>Refusals above the rate limit are only counted, and the next logged refusal reports the count.</summary>
     public void AddRefused(AuditEntry entry)
     {
         lock (_gate)
@@ -85,9 +80,7 @@ internal sealed class AuditLog : IAsyncDisposable
         }
     }
 
-    /// <summary>
-    /// Queues an entry, waiting if the queue is full. If <c>waitForWrite</c> is true, also waits until the line is written.
-    /// </summary>
+    /// <summary>Waits if the queue is full.</summary>
     /// <param name="isTrusted">Whether the line may cause a rotation of the main file.</param>
     public async Task AddAsync(AuditEntry entry, bool waitForWrite, bool isTrusted)
     {

@@ -78,16 +78,13 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
             Authorize(call, RequiredAccess.For(table.ToStringUtf8(), query));
     }
 
-    /// <summary>Checks that the access rules allow the call.</summary>
     /// <param name="required">
     /// The rights that the call needs. If empty, every client is allowed, but a site still needs the <c>follow</c> right.
     /// </param>
     /// <exception cref="ServerException">The rules do not allow the call.</exception>
     public void Authorize(Call call, params IEnumerable<RequiredAccess> required) => Authorize(call, required, subject: null);
 
-    /// <summary>
-    /// Authorizes a call that reveals only metadata, such as table names, node addresses or sizes. Any authenticated caller is allowed.
-    /// </summary>
+    /// <summary>Allows any authenticated caller. For calls that reveal only metadata, such as table names, addresses or sizes.</summary>
     /// <exception cref="ServerException">The caller is anonymous, and the rules do not allow anonymous access.</exception>
     public void AuthorizeListing(Call call) => AuthorizeIdentified(call, AccessPolicy.ListingActionText);
 
@@ -144,7 +141,6 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         throw refusal.ToException();
     }
 
-    /// <summary>Authorizes a streaming call.</summary>
     /// <returns>A callback to invoke before each reply. It throws if the access rules have changed and no longer allow the call.</returns>
     public Action AuthorizeStream(Call call, params IEnumerable<RequiredAccess> required)
     {
@@ -190,9 +186,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         return table => placements.All(placement => placement.Covers(table));
     }
 
-    /// <summary>
-    /// Checks the caller's bearer token against the <c>tables.token</c> option. The option applies only while there are no access rules.
-    /// </summary>
+    /// <summary>The option <c>tables.token</c> applies only while there are no access rules.</summary>
     public void CheckTablesToken(Call call)
     {
         if (_tablesTokenHash is null || !control.Policy.IsUnrestricted)
@@ -214,10 +208,7 @@ internal sealed partial class Authorizer(AccessPolicyCache control, AuditLog? au
         ?? (call.ForwardingPath.Count > 1 ? CheckRelayedSites(policy, call, access) : null)
         ?? (call.ForwardingPath.Count > 0 && !access.IsSiteRight ? policy.CheckForwarding(call.ForwardingPath, client, access) : null);
 
-    /// <summary>
-    /// Checks each site that a relayed call passed through before the calling site. Returns an error if one of them lacks the required site
-    /// right or may not replicate the table, and null otherwise.
-    /// </summary>
+    /// <summary>Checks the rights and placement of each site that a relayed call passed through before the calling site.</summary>
     private static ServerError? CheckRelayedSites(AccessPolicy policy, Call call, RequiredAccess access) => call.ForwardingPath.SkipLast(1)
         .Select(site => (access.IsSiteRight ? policy.CheckAccess(site, access) : null)
             ?? AccessPolicy.CheckPlacement(policy.FindPlacement(site), access))

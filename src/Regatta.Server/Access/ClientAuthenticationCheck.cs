@@ -2,7 +2,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Access;
 
-/// <summary>At the ports for clients, a stranger has no identity, while the rules give anonymous callers no right.</summary>
+/// <summary>At the client ports, a caller is unauthenticated if it has no identity and anonymous callers have no right.</summary>
 internal sealed class ClientAuthenticationCheck(Authorizer access) : IAuthenticationCheck
 {
     public bool IsUnauthenticated(Call call) => access.HasRules && !access.AllowsListing(call);

@@ -8,7 +8,6 @@ namespace Regatta.Server.Access;
 /// The record is kept after the token is used, because the certificate is accepted only while its public key matches a record. The token's
 /// secret is not stored. Its hash is part of the record's catalogue key.
 /// </remarks>
-/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Who">The name of the node's site.</param>
 /// <param name="Hosts">The host names and addresses to put in the node's certificate.</param>
 /// <param name="Upstream">The URLs that the node replicates from.</param>

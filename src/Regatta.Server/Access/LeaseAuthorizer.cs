@@ -22,10 +22,7 @@ internal sealed class LeaseAuthorizer(Authorizer access)
         await AuthorizeAsync(call, table, AccessRights.Write, leases, deadline);
     }
 
-    /// <summary>
-    /// Returns the given leases in order, stopping before the first one that the caller may not renew. Renewing a lease requires write
-    /// access to all of its keys.
-    /// </summary>
+    /// <summary>Returns the leases in order, stopping before the first one that the caller may not renew.</summary>
     /// <exception cref="ServerException">The caller is not allowed to renew the first lease.</exception>
     public async ValueTask<IReadOnlyList<long>> GetRenewableAsync(
         Call call, ServedTable table, IReadOnlyList<long> leases, CallDeadline deadline)
@@ -50,10 +47,7 @@ internal sealed class LeaseAuthorizer(Authorizer access)
             Authorize(call, table, right, lease, table.Group.Reader.ReadLeaseKeys(lease));
     }
 
-    /// <summary>
-    /// Checks that the caller may read all of a lease's keys, and returns them. The check is needed because more keys might have been
-    /// attached since the call was authorized.
-    /// </summary>
+    /// <summary>Checks access again, because more keys might have been attached since the call was authorized.</summary>
     /// <exception cref="ServerException">The caller is not allowed to read all of the keys.</exception>
     public IReadOnlyList<ReadOnlyMemory<byte>> GetReadableKeys(Call call, ServedTable table, TableLease lease)
     {

@@ -18,7 +18,6 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <summary>Whether this right is required of the calling site, rather than of the client on whose behalf the site calls.</summary>
     public bool IsSiteRight => (Right & AccessRights.OfSites) != 0;
 
-    /// <summary>Returns a requirement that the calling site has the given right on all tables.</summary>
     /// <param name="right">One of <see cref="AccessRights.OfSites"/>: follow, forward or promote.</param>
     public static RequiredAccess ForSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
@@ -26,13 +25,9 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
 
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
 
-    /// <summary>The access needed to read all keys of a table. Pass <c>AccessRule.AllTables</c> to require it for every table.</summary>
     public static RequiredAccess ReadAll(string table) => new(AccessRights.Read, table, AllKeys);
 
-    /// <summary>
-    /// Creates a requirement that is met if the caller has the right on any part of the table. It uses an empty key range, which matches
-    /// every rule's key prefix.
-    /// </summary>
+    /// <summary>Requires the right on any part of the table. The empty key range matches every rule's key prefix.</summary>
     public static RequiredAccess OnAnyKey(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
 
     /// <summary>The rights that a command needs, including the right to read whatever its reply can reveal.</summary>

@@ -78,7 +78,6 @@ internal static class RevocationReplay
     private static ByteString ReadChainHash(ITableReader catalogue, long revision) =>
         WireBytes.EncodeHash(catalogue.ReadChainHash(revision) is { Found: true } read ? read.Chain : null);
 
-    /// <summary>Finds the access rule or token in this site's catalogue that a revocation applies to.</summary>
     /// <returns>Null if this site does not have the version that was revoked, or if the revocation removes no rights.</returns>
     private static RevokedGrant? Find(Revocation revocation, ITableReader catalogue)
     {

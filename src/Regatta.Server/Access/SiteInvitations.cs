@@ -5,7 +5,6 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Access;
 
 /// <summary>The invitations (join token records) of all sites at one revision of the catalogue. Immutable and thread-safe.</summary>
-/// <param name="entries">The invitation records, each with its catalogue key.</param>
 internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord Record)> entries)
 {
     private readonly ILookup<string, (byte[] Key, InvitationRecord Record)> _bySite = entries.ToLookup(static entry => entry.Record.Who);
@@ -26,19 +25,15 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
 
     public IEnumerable<InvitationRecord> ForSite(string site) => _bySite[site].Select(static entry => entry.Record);
 
-    /// <summary>
-    /// Returns the operations that delete a site's invitations from the catalogue. Applying them revokes the site's join tokens and the
-    /// certificates issued for those tokens.
-    /// </summary>
+    /// <summary>Deleting a site's invitations revokes its join tokens and the certificates issued for them.</summary>
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static entry => TableCatalogue.Delete(entry.Key));
 
     public IEnumerable<TxnOp> Admit(string site) => _bySite[site].Where(static entry => entry.Record.AwaitsAdmission)
         .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record.AsAdmitted()), WantPrevious: false));
 
     /// <summary>
-    /// Returns why a site's certificate is rejected, or null if it is accepted. Creating a join token reserves the site's name for
-    /// certificates that were issued for its join tokens. Any other site certificate with that name is rejected, no matter which CA signed
-    /// it.
+    /// Creating a join token reserves the site's name for certificates that were issued for its join tokens. Any other site certificate
+    /// with that name is rejected, no matter which CA signed it.
     /// </summary>
     /// <param name="site">See <see cref="Call.CallingSite"/>.</param>
     public ServerError? CheckCertificate(Caller? site) => site is null || Admits(site)

@@ -11,7 +11,6 @@ internal abstract class Call
     /// <summary>Service and method for the audit log, such as <c>KV.Put</c>.</summary>
     public abstract string MethodName { get; }
 
-    /// <summary>The caller's address.</summary>
     public abstract string PeerAddress { get; }
 
     /// <summary>The caller's deadline in UTC, or <see cref="DateTime.MaxValue"/> to use the node's default.</summary>
@@ -77,9 +76,7 @@ internal abstract class Call
     /// </summary>
     public abstract SessionToken? Session { get; set; }
 
-    /// <summary>
-    /// The description that the caller attached to its write, like a commit message, for the table's history. Empty if there is none.
-    /// </summary>
+    /// <summary>The caller's description of its write, for the table's history. Empty if there is none.</summary>
     /// <exception cref="ServerException">The description is too long.</exception>
     public abstract string CommitMessage { get; }
 
@@ -105,17 +102,13 @@ internal abstract class Call
     /// </summary>
     public bool IsCleaningUp { get; set; }
 
-    /// <summary>
-    /// A callback that writes the call's audit log entry, given the call's error if any. Null if the call is not audited.
-    /// </summary>
+    /// <summary>Writes the call's audit entry. Null if the call is not audited.</summary>
     public Func<ServerError?, Task>? AuditCallback { get; set; }
 
     /// <summary>What the call changes, for its line of the audit log. Must not contain keys or values.</summary>
     public string? AuditDetail { get; set; }
 
-    /// <summary>
-    /// Writes the call's audit log entry, if it needs one. Call this before sending the result to the client. Idempotent.
-    /// </summary>
+    /// <summary>Call this before sending the result to the client. Idempotent.</summary>
     /// <param name="error">The call's error, or null if it succeeded.</param>
     public Task WriteAuditEntryAsync(ServerError? error)
     {
@@ -125,9 +118,7 @@ internal abstract class Call
     }
 }
 
-/// <summary>
-/// Reserves memory for one call's replies from the node's budget. The memory stays reserved until the client has received the reply.
-/// </summary>
+/// <summary>Reserves from the node's budget. The memory stays reserved until the client has received the reply.</summary>
 internal interface IReplyMemoryBudget
 {
     /// <summary>The size in bytes of the largest reply that can be sent without reserving memory.</summary>

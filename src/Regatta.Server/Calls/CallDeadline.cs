@@ -4,9 +4,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>
-/// Provides the cancellation token that enforces a call's deadline. Instances are pooled, and owned by one call at a time.
-/// </summary>
+/// <summary>Instances are pooled, and owned by one call at a time.</summary>
 /// <remarks>
 /// The token is cancelled shortly before the client's deadline, so that the error still reaches the client. If the client set no deadline,
 /// the node's default applies. The token is also cancelled as soon as the client disconnects.
@@ -51,8 +49,6 @@ internal sealed class CallDeadline : IDisposable
     public bool IsCancelledByCaller => _isCancelledByCaller;
 
     /// <summary>Creates the error for a call that was cancelled or ran past its deadline.</summary>
-    /// <param name="outcomeMessage">The outcome of the request, as a message.</param>
-    /// <param name="outcome">The outcome of the request in machine-readable form.</param>
     public ServerException ExpiredError(string outcomeMessage, WriteOutcome outcome = WriteOutcome.Unknown) => _isCancelledByCaller
         ? new ServerException(ErrorKind.Cancelled, "the call was cancelled: " + outcomeMessage, outcome)
         : new ServerException(ErrorKind.DeadlineExceeded, "the deadline passed: " + outcomeMessage, outcome);

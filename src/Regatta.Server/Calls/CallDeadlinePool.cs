@@ -3,9 +3,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>
-/// A pool of <see cref="CallDeadline"/> objects, which avoids allocating a timer and a token source for each call. Thread-safe.
-/// </summary>
+/// <summary>Avoids allocating a timer and a token source for each call. Thread-safe.</summary>
 internal sealed class CallDeadlinePool(TimeSpan defaultDeadline, TimeProvider time)
 {
     // Maximum pool size, chosen above the usual number of concurrent calls. Extra deadlines are left to the garbage collector.
@@ -30,7 +28,6 @@ internal sealed class CallDeadlinePool(TimeSpan defaultDeadline, TimeProvider ti
     /// <summary>Starts the deadline for waiting, as for a leader or a revision. A long call waits only for the node's default.</summary>
     public CallDeadline StartWait(Call call) => IsLongCall(call) ? Start(call, DateTime.MaxValue, defaultDeadline) : Start(call);
 
-    /// <summary>Takes a deadline from the pool and starts it for the call.</summary>
     /// <param name="defaultTimeout">The timeout to use if the client set no deadline.</param>
     public CallDeadline Start(Call call, TimeSpan defaultTimeout) =>
         Start(call, call.IsCleaningUp ? DateTime.MaxValue : call.Deadline, defaultTimeout);

@@ -37,10 +37,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 
     public static Caller Refused(string reason) => Anonymous with { RefusalReason = reason };
 
-    /// <summary>
-    /// Creates an authenticated caller. Refuses the caller if its name or groups contain control characters, which a CA or an identity
-    /// provider might have allowed.
-    /// </summary>
+    /// <summary>Refuses names and groups with control characters, which a CA or an identity provider might have allowed.</summary>
     public static Caller Create(string name, ImmutableArray<string> groups) =>
         name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
             ? Refused("your name or one of your group names contains control characters: use another certificate or token")
@@ -62,10 +59,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Creates a site's identity from its name alone. The name is also used as its only group.</summary>
     public static Caller FromSiteName(string name) => new(name, [name]);
 
-    /// <summary>
-    /// Identifies a calling site from its node's validated certificate. Refuses a certificate that was issued for a client rather than a
-    /// node.
-    /// </summary>
+    /// <summary>Takes a validated certificate. Refuses one that was issued for a client rather than a node.</summary>
     public static Caller FromSiteCertificate(X509Certificate2? certificate) => certificate switch
     {
         null => UncertifiedSite,

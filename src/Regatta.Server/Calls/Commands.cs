@@ -2,12 +2,9 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>Helpers that build and classify the write commands and queries of clients. No side effects.</summary>
 internal static class Commands
 {
-    /// <summary>
-    /// Wraps a put in a command. A put that sets a lease, or keeps the key's current value or lease, has to run as a transaction.
-    /// </summary>
+    /// <summary>A put that sets a lease, or keeps the key's current value or lease, has to run as a transaction.</summary>
     public static TableCommand Put(TxnOp.Put put) =>
         put is { Lease: 0, IgnoreValue: false, IgnoreLease: false }
             ? new PutCommand(put.Key, put.Value, put.WantPrevious)
@@ -19,10 +16,7 @@ internal static class Commands
 
     public static TxnCommand SingleOpTxn(TxnOp operation) => new([], [operation], []) { IsEtcd = true };
 
-    /// <summary>
-    /// Extracts the key's previous record from the result of a command built by <see cref="Put"/>. Null if it was not requested, or if the
-    /// key did not exist.
-    /// </summary>
+    /// <summary>Takes the result of <see cref="Put"/>. Null if the record was not requested, or the key did not exist.</summary>
     public static KeyRecord? GetPreviousRecord(CommandResult put) =>
         put is PutResult plain ? plain.Previous : ((TxnOpResult.Put)((TxnResult)put).Responses[0]).Previous;
 

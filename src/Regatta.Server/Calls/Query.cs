@@ -2,9 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>
-/// A read request for one table, independent of the protocol: a paged range, a sorted range or a read-only transaction. Immutable.
-/// </summary>
+/// <summary>A read request for one table, independent of the protocol. Immutable.</summary>
 internal abstract record Query
 {
     private Query() { }
@@ -36,7 +34,6 @@ internal abstract record Query
     }
 }
 
-/// <summary>The freshness that a read requires: consistency level, minimum revision and maximum staleness.</summary>
 /// <param name="MinRevision">The read must see at least this revision. 0 means no minimum.</param>
 /// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago. 0 means no limit.</param>
 internal readonly record struct FreshnessRequirement(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
@@ -60,9 +57,7 @@ internal readonly record struct FreshnessRequirement(ReadConsistency Consistency
     public bool ChecksDivergence { get; init; }
 }
 
-/// <summary>
-/// The consistency level of a read: which earlier writes it must see. The numbers match those of the gRPC API (regatta.v1).
-/// </summary>
+/// <summary>The numbers match those of the gRPC API (regatta.v1).</summary>
 internal enum ReadConsistency
 {
     /// <summary>The read sees the writes that this node has applied (serializable).</summary>

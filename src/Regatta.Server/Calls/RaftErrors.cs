@@ -5,7 +5,6 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>Converts failed Raft proposals and read barriers, and refused transactions, to the errors that clients receive.</summary>
 internal static class RaftErrors
 {
     public const string NotAppliedMessage = "nothing was written, trying again is safe";

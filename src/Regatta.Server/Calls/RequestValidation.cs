@@ -27,7 +27,6 @@ internal static class RequestValidation
         ThrowIfViolated(CommandValidation.CheckKeyNotEmpty(query));
     }
 
-    /// <summary>Returns the description that a client attached to a write, or throws if it is too long.</summary>
     public static string ValidateCommitMessage(string message) => Encoding.UTF8.GetByteCount(message) <= MaxCommitMessageBytes
         ? message
         : throw ServerError.Invalid(
@@ -127,8 +126,5 @@ internal static class RequestValidation
                 .With("part", part).With("bytes", bytes).With("limit", limit);
     }
 
-    /// <summary>
-    /// The position of a compare or operation within a transaction. Error messages show it in the form <c>success[2]</c>.
-    /// </summary>
     private sealed record TxnPosition(string List, int Index);
 }

@@ -2,9 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>
-/// The header of a reply: the table and revision that the reply reflects, the node that answered, and the Raft term and leader.
-/// </summary>
 /// <param name="GroupId">The id of the table's Raft group. A table that is deleted and created again gets a new one.</param>
 /// <param name="LeaderNodeId">The id of the group's Raft leader, or 0 if unknown.</param>
 internal readonly record struct ReplyHeader(long GroupId, long NodeId, long Revision, long Term, long LeaderNodeId);
@@ -21,18 +18,15 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
     public bool HasMorePages { get; init; }
 }
 
-/// <summary>The staleness of a read's result, and the site that served the read.</summary>
 /// <param name="Staleness">An upper bound on the data's age at the time of the read, or null if unknown.</param>
 /// <param name="Site">The name of the site that served the read. Null if it was this site, empty if the name is unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
-/// <summary>The answer to a request that inspects a lease: its TTL, remaining time and keys.</summary>
 /// <param name="Ttl">The lease's full TTL in seconds, or 0 if the lease does not exist.</param>
 /// <param name="RemainingTtl">Seconds until the lease expires.</param>
 /// <param name="Keys">The keys attached to the lease, if they were requested.</param>
 internal sealed record LeaseTtlResult(ReplyHeader Header, long Ttl, long RemainingTtl, IReadOnlyList<ReadOnlyMemory<byte>> Keys);
 
-/// <summary>The answer to a request that renews leases.</summary>
 /// <param name="Ttls">
 /// The TTL of each lease in seconds, in request order, or 0 for a lease that does not exist. The list is never empty, but it ends early at
 /// the first lease that the caller is not allowed to renew.

@@ -7,12 +7,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>The catalogue record of a table, stored at the key <c>table/NAME</c>.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Created">When the table was created, by the clock of the node that handled the request. For display only.</param>
-/// <param name="Incarnation">
-/// Distinguishes the table from others that had the same name. It is stored only for a table restored from a backup. If 0, the incarnation
-/// is derived from <c>Epoch</c> and the key's create revision.
-/// </param>
+/// <param name="Incarnation">Stored only for a restored table. If 0, it is derived from <c>Epoch</c> and the key's create revision.</param>
 /// <param name="Epoch">The epoch in which the table was created.</param>
 /// <param name="First">See <see cref="CatalogueTable.FirstRevision"/>.</param>
 /// <param name="GoShard">See <see cref="CatalogueTable.GoShardId"/>.</param>
@@ -34,12 +30,10 @@ internal sealed record TableImport(string Source, long Finished);
 /// Records a deleted table's last revision, so that a new table with the same name can start at a higher one. Stored at the catalogue key
 /// <c>deleted/NAME</c>.
 /// </summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Revision">The table's last revision, as seen by the node that deleted it.</param>
 internal sealed record DeletedRecord(int Format, long Revision);
 
 /// <summary>The catalogue record of a restore in progress, stored at the key <c>restore/NAME</c>.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
 /// <param name="Epoch">The epoch in which the restore began.</param>
 /// <param name="First">See <see cref="CatalogueTable.FirstRevision"/>.</param>
@@ -50,8 +44,6 @@ internal sealed record RestoreRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
 
 /// <summary>The catalogue record that tells other sites how to reach a node.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
-/// <param name="Site">The id of the node's site.</param>
 /// <param name="SiteName">The name of the node's site, for display.</param>
 /// <param name="Address">The URL that other sites connect to.</param>
 /// <param name="Who">The common name in the node's certificate, or null if unknown.</param>
@@ -85,7 +77,6 @@ internal sealed record SiteNodeRecord(
 }
 
 /// <summary>The catalogue record of a deleted table. It tells every node to remove the table's data.</summary>
-/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Deleted">When the table was deleted, by the clock of the node that handled the request. For display only.</param>
 /// <param name="ReplacedBy">If a restore replaced this table, the Raft group id of the restored table. Otherwise 0.</param>
 /// <param name="First">See <see cref="CatalogueTable.FirstRevision"/>.</param>
@@ -99,9 +90,7 @@ internal sealed record TombstoneRecord(
         new(Name, CatalogueKeys.ToIncarnationNumber(GroupId), ModRevision: 0, CreatedAt: default) { FirstRevision = First };
 }
 
-/// <summary>
-/// Encodes and decodes catalogue records. The records are few and small, so they are stored as JSON, which operators can read.
-/// </summary>
+/// <summary>The records are few and small, so they are stored as JSON, which operators can read.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(TableRecord))]
 [JsonSerializable(typeof(TombstoneRecord))]

@@ -5,10 +5,6 @@ using Regatta.Core;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>A table's entry in the catalogue, the site's list of tables. This node has not necessarily opened the table.</summary>
-/// <param name="IncarnationNumber">
-/// The table's incarnation number, which distinguishes it from other tables that had the same name; see
-/// <see cref="CatalogueKeys.IncarnationNumber"/>.
-/// </param>
 /// <param name="ModRevision">
 /// The catalogue revision that wrote the table's record; for a restored table, the revision that completed the restore.
 /// </param>
@@ -54,7 +50,6 @@ internal sealed record CatalogueTable(string Name, long IncarnationNumber, long 
 
 /// <summary>A table that is being restored from a backup. It already has a Raft group, but clients cannot use it yet.</summary>
 /// <param name="Name">The name that the table gets when the restore completes.</param>
-/// <param name="IncarnationNumber">The table's incarnation number, which distinguishes it from other tables that had the same name.</param>
 /// <param name="NodeId">The node that runs the restore.</param>
 /// <param name="FirstRevision">See <see cref="CatalogueTable.FirstRevision"/>.</param>
 internal sealed record PendingRestore(string Name, long IncarnationNumber, long NodeId, long FirstRevision)
@@ -67,10 +62,7 @@ internal sealed record PendingRestore(string Name, long IncarnationNumber, long 
     public CatalogueTable Table => CatalogueTable.FromRestore(this);
 }
 
-/// <summary>The decoded content of the catalogue at one revision: tables, restores in progress and deleted tables.</summary>
 /// <param name="Tables">The existing tables, sorted by name.</param>
-/// <param name="Restores">Tables that are being restored.</param>
-/// <param name="DeletedGroupIds">The Raft group ids of deleted tables.</param>
 internal sealed record CatalogueState(
     long Revision, ImmutableArray<CatalogueTable> Tables, ImmutableArray<PendingRestore> Restores, ImmutableHashSet<long> DeletedGroupIds)
 {
@@ -83,7 +75,6 @@ internal sealed record CatalogueState(
 
     public bool HasTable(string table) => Tables.Any(entry => entry.Name == table);
 
-    /// <summary>Decodes the catalogue from the given view.</summary>
     /// <exception cref="InvalidDataException">
     /// This version of Regatta cannot decode a record or key. It is not skipped, because the node might then open or delete the wrong
     /// table.

@@ -67,7 +67,6 @@ internal sealed class InitialSyncStore
     }
 
     /// <summary>Records that new Raft groups need an initial sync from another site. Call this before creating them.</summary>
-    /// <param name="newGroupIds">The ids of the new groups.</param>
     /// <param name="existingGroupIds">
     /// The ids of the existing groups. Old entries for any other id are removed, because a deleted group's id can be reused.
     /// </param>

@@ -4,13 +4,9 @@ namespace Regatta.Server.Catalogue;
 /// Holds the revision that this node must reach to finish its initial sync of a table or the catalogue. This target is the leader site's
 /// revision at the start of the sync. Until then the local copy is incomplete, and clients cannot read it. Thread-safe.
 /// </summary>
-/// <param name="targetRevision">The initial value of <see cref="TargetRevision"/>.</param>
 internal sealed class InitialSyncTarget(long targetRevision)
 {
-    /// <summary>
-    /// The value of <c>TargetRevision</c> until this node learns the leader site's revision. No table reaches it, so the initial sync
-    /// cannot finish before then.
-    /// </summary>
+    /// <summary>The target until this node learns the leader site's revision. No table reaches it.</summary>
     public const long UnknownRevision = long.MaxValue;
 
     private long _targetRevision = targetRevision;

@@ -8,7 +8,6 @@ namespace Regatta.Server.Catalogue;
 /// Provides a table's Raft term on this node, and a cluster id within which terms are comparable. Clients consider a node stale if it
 /// reports a lower term than they have seen for the same cluster id. Thread-safe.
 /// </summary>
-/// <param name="siteId">Id of this site.</param>
 internal sealed class LocalRaftTerms(Guid siteId, ServedTables tables)
 {
     /// <summary>

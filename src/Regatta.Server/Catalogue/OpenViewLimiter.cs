@@ -1,11 +1,6 @@
 namespace Regatta.Server.Catalogue;
 
-/// <summary>
-/// Limits how many table views (consistent read snapshots) can be open at once for one kind of API call. Also lets callers wait until all
-/// of those views are closed. Thread-safe.
-/// </summary>
-/// <param name="maxViews">The maximum number of open views.</param>
-/// <param name="callName">The name of the API call, for error messages.</param>
+/// <summary>Limits how many table views can be open at once for one kind of API call. Thread-safe.</summary>
 internal sealed class OpenViewLimiter(int maxViews, string callName)
 {
     private readonly Lock _gate = new();

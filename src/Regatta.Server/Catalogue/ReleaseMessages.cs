@@ -5,9 +5,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>
-/// Helpers for the protobuf messages of staged releases. Where they take or return a key's value, null means that the key does not exist.
-/// </summary>
+/// <summary>In these helpers, a null value means that the key does not exist.</summary>
 internal static class ReleaseMessages
 {
     // The maximum bake time per ring for a rollback. It leaves applications time to accept or reject the data.
@@ -100,7 +98,6 @@ internal static class ReleaseMessages
     public static RingPlan RingOf(this ReleasePlan plan, string site) =>
         plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Matches(pattern, site))) ?? plan.Rings[^1];
 
-    /// <summary>Whether a site's name matches a pattern.</summary>
     /// <param name="pattern">A site's name, or a prefix followed by *.</param>
     public static bool Matches(string pattern, string site) =>
         pattern.EndsWith('*') ? site.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == site;

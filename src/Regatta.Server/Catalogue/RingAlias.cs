@@ -21,16 +21,10 @@ internal sealed class RingAlias(
 {
     private (ServedTable Source, long Planned)[] _lastReadSources = [];
 
-    /// <summary>
-    /// Raised shortly after a different table starts to serve the reads of a staged table, for example when the ring's content has been
-    /// replicated to this node.
-    /// </summary>
+    /// <summary>Raised shortly after a different table starts to serve the reads of a staged table.</summary>
     public WakeAllSignal ReadSourceChanged { get; } = new();
 
-    /// <summary>
-    /// Returns the table to read from. For a staged table, that is the copy with the content released to this site's ring, if this node has
-    /// that copy. In all other cases it is the given table.
-    /// </summary>
+    /// <summary>Returns this site's ring table if the table is staged and this node has that copy, or else the given table.</summary>
     public ServedTable GetReadSource(ServedTable table) => Resolve(table)?.RingTable ?? table;
 
     /// <summary>Whether the table's reads could still be redirected to a ring table. False once it has been deleted or replaced.</summary>
@@ -42,7 +36,6 @@ internal sealed class RingAlias(
     public ReplyHeader LatestHeader(ServedTable table) =>
         Resolve(table) is { } choice ? table.Header(choice.ToClientRevision(choice.Source.Group.Reader.Revision)) : table.Header();
 
-    /// <summary>Determines which table serves the reads of a staged table on this node.</summary>
     /// <returns>Null if the table is not staged, or if this node has not finished its initial sync of the table.</returns>
     public StagedReadSource? Resolve(ServedTable? table)
     {
@@ -63,10 +56,7 @@ internal sealed class RingAlias(
         }
     }
 
-    /// <summary>
-    /// Raises <c>ReadSourceChanged</c> whenever reads of a staged table are redirected, for example to a ring table that has just finished
-    /// its initial sync. Runs until cancelled.
-    /// </summary>
+    /// <summary>Raises <c>ReadSourceChanged</c> until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(NotifyIfChangedAsync, [served.TablesPublished], time, logger, stopping);
 
@@ -93,8 +83,8 @@ internal sealed class RingAlias(
     private Task<TimeSpan> NotifyIfChangedAsync(ChangeWaiter waiter, CancellationToken stopping)
     {
         IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
-        // Reads of a staged table can move to another table when its release plan (which assigns sites to rings) changes, or when a ring's
-        // copy of it finishes its initial sync. Watch for both.
+        // Reads of a staged table can move to another table when its release plan changes, or when a ring's copy of it finishes its initial
+        // sync. Watch for both.
         HashSet<string> names =
             [.. tables.Select(static table => table.Name).Where(StagedTableNames.IsDraftOrRing).Select(StagedTableNames.TableOf)];
         ServedTable[] watched = [.. tables.Where(table =>

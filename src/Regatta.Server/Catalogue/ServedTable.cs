@@ -6,10 +6,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>
-/// A table that is open on this node, with its name and Raft group. A table that is deleted and created again gets a new object and a new
-/// incarnation id. Thread-safe.
-/// </summary>
+/// <summary>A table that is deleted and created again gets a new object and a new incarnation id. Thread-safe.</summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {
     private volatile ServedTable? _predecessor;
@@ -45,9 +42,7 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     public long OpenedAt { get; init; }
 
-    /// <summary>
-    /// Whether this node has finished its initial sync of the table. Before that, keys not yet copied would appear deleted.
-    /// </summary>
+    /// <summary>While this is false, keys that are not yet copied would appear deleted.</summary>
     public bool IsInitialSyncDone => (InitialSyncRevision == 0 || InitialSyncRevision <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
     /// <summary>

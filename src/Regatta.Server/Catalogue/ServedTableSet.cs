@@ -37,7 +37,6 @@ internal sealed class ServedTableSet
     /// <summary>Sorted by name.</summary>
     public IReadOnlyList<ServedTable> Tables { get; }
 
-    /// <summary>Tables that cannot be served, with the reason.</summary>
     public IReadOnlyDictionary<string, ServerError> Faults { get; }
 
     /// <summary>The placement that limits this site to certain tables, or null if the site has all tables.</summary>
@@ -68,7 +67,6 @@ internal sealed class ServedTableSet
 
     public ServedTable? Find(long incarnation) => _byIncarnation.Value.GetValueOrDefault(incarnation);
 
-    /// <summary>Compares table names as bytes, so that a span can be used for a lookup.</summary>
     private sealed class NameComparer : IEqualityComparer<byte[]>, IAlternateEqualityComparer<ReadOnlySpan<byte>, byte[]>
     {
         public static readonly NameComparer Instance = new();

@@ -21,10 +21,7 @@ internal sealed record StagedReadSource(ServedTable Table, ServedTable? RingTabl
     /// </summary>
     public long StagedSinceRevision => Table.Group.Reader.Staging.StagedSinceRevision;
 
-    /// <summary>
-    /// The node's open tables and the staged table's revision when this object was created. If either changes, the cached object is out of
-    /// date.
-    /// </summary>
+    /// <summary>The open tables and the staged table's revision. If either changes, this object is out of date.</summary>
     public (ServedTableSet Tables, long Revision) CacheKey { get; init; }
 
     /// <summary>
@@ -35,10 +32,6 @@ internal sealed record StagedReadSource(ServedTable Table, ServedTable? RingTabl
         RingTable is null && Table.Group.Reader.Staging is var staging && !staging.OwnsRevision(revision)
         && (staging with { RingSlot = RevisionSlot }).OwnsRevision(revision);
 
-    /// <summary>
-    /// Whether a client's revision comes from a ring other than this site's. Each ring uses its own revision numbers, so the number
-    /// identifies the ring.
-    /// </summary>
     public bool IsFromOtherRing(long revision) => !Source.Group.Reader.Staging.OwnsRevision(revision) && !IsAwaitingRing(revision);
 
     /// <inheritdoc cref="StagedRevisionScheme.ToClientRevision"/>

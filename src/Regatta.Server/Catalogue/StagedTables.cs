@@ -3,10 +3,7 @@ using Regatta.Protocol.Peer;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>
-/// Finds this node's staged tables and reads their release state. Also finds their ring tables: each ring's content is stored in a separate
-/// table named <c>TABLE@RING</c>. Thread-safe.
-/// </summary>
+/// <summary>Finds this node's staged tables, their release state, and their ring tables (<c>TABLE@RING</c>). Thread-safe.</summary>
 internal sealed class StagedTables(ServedTables served)
 {
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisionCache = [];
@@ -22,7 +19,6 @@ internal sealed class StagedTables(ServedTables served)
         ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedTableNames.TableOf(name)}'"
         : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
 
-    /// <summary>Reads a ring's release state from the table that stores the ring's content.</summary>
     /// <param name="ring">The ring's table. It must have finished its initial sync on this node.</param>
     public static RingState ReadRingState(ServedTable ring)
     {
@@ -30,10 +26,7 @@ internal sealed class StagedTables(ServedTables served)
         return view.ReadRingState();
     }
 
-    /// <summary>
-    /// Returns the table's latest decision (the record of what each ring should contain), or null if the table is not staged. The result is
-    /// shared and must not be modified.
-    /// </summary>
+    /// <summary>Returns null if the table is not staged. The result is shared and must not be modified.</summary>
     public Decision? GetDecision(ServedTable table)
     {
         if (!_decisionCache.TryGetValue(table, out Tuple<long, Decision?>? cached) || cached.Item1 != table.Group.Reader.Revision)
@@ -72,9 +65,6 @@ internal sealed class StagedTables(ServedTables served)
         ring.IsInitialSyncDone && ring.Group.Reader.Staging is var staging && staging.RingSlot == target.Slot
             && staging.StagedSinceRevision == table.Group.Reader.Staging.StagedSinceRevision && staging.ForkRevision >= table.FirstRevision;
 
-    /// <summary>
-    /// Returns the table that stores a ring's content, or null if this node has no usable one (see <see cref="CanServe"/>).
-    /// </summary>
     public ServedTable? FindRing(ServedTable table, RingTarget target) =>
         served.Snapshot.Find(StagedTableNames.RingOf(table.Name, target.Name)) is { } ring && CanServe(ring, table, target) ? ring : null;
 }

@@ -20,8 +20,8 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public ITableView KeyView { get; } = table.OpenView();
 
-    // Keep the initializers in this order: Keys, Epoch, Break. A forced promotion can happen between these reads. If Keys or Epoch is from
-    // after the promotion, then Break (the revision of the latest history break) must be too.
+    // Keep the initializers in this order: KeyView, Epoch, HistoryBreakRevision. A forced promotion can happen between these reads. If
+    // KeyView or Epoch is from after the promotion, then HistoryBreakRevision must be too.
     public SiteEpoch Epoch { get; } = table.Epoch;
 
     public long HistoryBreakRevision { get; } = table.Break.Revision;
@@ -34,7 +34,6 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
         ? new TxnOp.DeleteRange(KeyRange.Single(key.Memory), WantPrevious: false, WantCount: false)
         : new TxnOp.Put(key.Memory, value.Memory, WantPrevious: false);
 
-    /// <summary>Reads the record that says what each ring should contain.</summary>
     /// <returns>Null if the table is not staged, or if this is a view of one of its rings.</returns>
     public Decision? ReadDecision() =>
         !Staging.IsRingCopy && KeyView.GetHiddenRecord(StateRecordId) is { IsEmpty: false } record

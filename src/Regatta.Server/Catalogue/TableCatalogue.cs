@@ -7,12 +7,10 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>
-/// Reads and changes the catalogue: the site's list of tables, stored in a system table that is replicated like any other.
-/// </summary>
+/// <summary>The site's list of tables, stored in a system table that is replicated like any other.</summary>
 /// <remarks>
 /// A table is created or deleted in a single transaction, so if several callers race, exactly one succeeds. The revision that creates a
-/// table determines its Raft group id and its incarnation number, which distinguishes it from earlier tables of that name.
+/// table determines its Raft group id and its incarnation number.
 /// </remarks>
 internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProvider time)
 {
@@ -24,9 +22,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     public ITableGroup Group { get; } = group;
 
-    /// <summary>
-    /// A random id shared by all sites that replicate the same data. It is generated when the first leader site is created.
-    /// </summary>
+    /// <summary>A random id, generated with the first leader site, and shared by all sites that replicate its data.</summary>
     public Guid HistoryId => historyId;
 
     public Incarnation Incarnation => new(historyId, CatalogueKeys.CatalogueIncarnation);
@@ -41,15 +37,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     /// </remarks>
     public bool FollowsGoRegatta => _mayFollowGo && Epoch.Number == 0;
 
-    /// <summary>The latest site epoch that this node knows of. Each promotion of a site starts a new epoch.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
     public CatalogueVersion Version => new(Epoch, Group.Reader.Revision);
 
-    /// <summary>
-    /// Records that the leader site no longer runs Go Regatta (jamf/regatta). Call this when a reply from the leader site contains this
-    /// catalogue's <c>HistoryId</c> id. Go Regatta never sends such an id.
-    /// </summary>
+    /// <summary>Call this when a reply from the leader site contains this <c>HistoryId</c>. Go Regatta never sends one.</summary>
     public void RecordNonGoLeaderSite() => _mayFollowGo = false;
 
     public static GroupSpec CreateGroupSpec(Guid historyId)
@@ -66,11 +58,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         };
     }
 
-    /// <summary>
-    /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken. Otherwise the revision of this write determines
-    /// the table's incarnation number, which distinguishes it from earlier tables with the same name.
-    /// </summary>
-    /// <param name="epoch">The number of the current epoch.</param>
+    /// <summary><see cref="TxnResult.Succeeded"/> is false if the name is taken.</summary>
     public async ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
     {
         (byte[] key, byte[] deletedKey) = (CatalogueKeys.TableKey(name), CatalogueKeys.DeletedTableKey(name));
@@ -137,9 +125,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
     public bool IsAfterDeletion(string name, long seenRevision) =>
         WasDeleted(name) && HistoryBreak.HasBreakBetween(FindDeletedTableRevision(name) ?? 0, seenRevision);
 
-    /// <summary>
-    /// Chooses the revision that a history break jumps to. It is derived from the current time, and is greater than <c>highestRevision</c>.
-    /// </summary>
+    /// <summary>The revision is derived from the current time, and is greater than <c>highestRevision</c>.</summary>
     public long NextBreakRevision(long highestRevision) =>
         HistoryBreak.ChooseRevision(highestRevision, time.GetUtcNow(), TotalRevisionBump);
 
@@ -176,10 +162,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             : null;
     }
 
-    /// <summary>
-    /// Deletes a table and writes a tombstone, which tells every node to delete the table's data. <see cref="TxnResult.Succeeded"/> is
-    /// false if the table has already been deleted or replaced.
-    /// </summary>
+    /// <summary><see cref="TxnResult.Succeeded"/> is false if the table has already been deleted or replaced.</summary>
     /// <param name="revision">The table's latest revision known to this node.</param>
     public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
         Group.ProposeAsync(CreateRemovalTxn(table, revision, [PutTombstone(table)]), cancellationToken);
@@ -242,10 +225,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             cancellationToken);
     }
 
-    /// <summary>
-    /// Marks a table's import as finished, so that clients can write to the table. <see cref="TxnResult.Succeeded"/> is false if the
-    /// table's catalogue entry has changed since the caller read it.
-    /// </summary>
+    /// <summary><see cref="TxnResult.Succeeded"/> is false if the table's entry has changed since the caller read it.</summary>
     /// <param name="revision">The last imported revision.</param>
     public ValueTask<ProposalOutcome> FinishImportAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
     {
@@ -258,7 +238,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             cancellationToken);
     }
 
-    /// <summary>Aborts a restore and deletes the data restored so far. Has no effect if the restore has already completed.</summary>
+    /// <summary>Has no effect if the restore has already completed.</summary>
     public ValueTask<ProposalOutcome> AbortRestoreAsync(PendingRestore restore, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.RestoreKey(restore.Name);
@@ -267,9 +247,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             cancellationToken);
     }
 
-    /// <summary>
-    /// Returns the table with the given name, or null if there is none. This is a local read, so run a read barrier first.
-    /// </summary>
+    /// <summary>This is a local read, so run a read barrier first.</summary>
     public CatalogueTable? Find(string name)
     {
         PointReadResult read = Group.Reader.Get(CatalogueKeys.TableKey(name), withValue: true);
@@ -282,7 +260,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         return read.Found ? CatalogueRecordCodec.DecodeTombstone(read.Value.Span) : null;
     }
 
-    /// <summary>Reads the list of all tables. This is a local read, so run a read barrier first.</summary>
+    /// <summary>This is a local read, so run a read barrier first.</summary>
     public CatalogueState Read() => Read(CatalogueState.Read);
 
     /// <summary>Calls <c>read</c> with a consistent view of the catalogue. Retries if a snapshot is installed during the read.</summary>
@@ -303,9 +281,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         }
     }
 
-    /// <summary>
-    /// Completes when the catalogue differs from the version <c>version</c>, because of new writes or because its state was replaced.
-    /// </summary>
+    /// <summary>Completes after new writes, and also when the catalogue's state is replaced.</summary>
     /// <returns>True if the catalogue only advanced. False if its revision went back or its epoch changed.</returns>
     public async Task<bool> WaitForChangeAsync(CatalogueVersion version, CancellationToken cancellationToken)
     {
@@ -339,7 +315,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
         return Version != version;
     }
 
-    /// <summary>Records the address at which other sites reach a node. Writes nothing if the stored record is up to date.</summary>
+    /// <summary>Writes nothing if the stored record is up to date.</summary>
     public async Task RegisterNodeAsync(SiteNodeRecord node, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.SiteNodeKey(node.Site, node.NodeId);
@@ -350,14 +326,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
-    /// <summary>
-    /// Returns the nodes of all sites, except nodes that have not registered a replication address. Reads the local copy of the catalogue.
-    /// </summary>
+    /// <summary>The nodes of all sites that have registered a replication address, from the local copy of the catalogue.</summary>
     public ImmutableArray<SiteNodeRecord> SiteNodes() => GetParsedSiteNodes().WithAddress;
 
-    /// <summary>
-    /// Returns the registered nodes of all sites, even those without an address. Returns the same array until the catalogue changes.
-    /// </summary>
+    /// <summary>Includes nodes without an address. Returns the same array until the catalogue changes.</summary>
     public ImmutableArray<SiteNodeRecord> AllSiteNodes() => GetParsedSiteNodes().All;
 
     public string GetSiteName(Guid site) => AllSiteNodes().FirstOrDefault(node => node.Site == site)?.Name ?? site.ToString("N");
@@ -396,10 +368,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
             : _siteNodeCache = new CachedSiteNodes(state, Read(AllSiteNodes));
     }
 
-    /// <summary>
-    /// Builds the transaction that removes a table from the catalogue. It also saves the table's last revision, so that a new table with
-    /// the same name can start at a higher one.
-    /// </summary>
+    /// <summary>Also saves the table's last revision, so that a new table with the same name can start at a higher one.</summary>
     private static TxnCommand CreateRemovalTxn(CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones)
     {
         byte[] key = CatalogueKeys.TableKey(table.Name);
@@ -414,9 +383,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
     private static Compare Absent(byte[] key) => ModRevisionEquals(key, 0);
 
-    /// <summary>
-    /// Builds the condition that the key's mod revision equals <c>modRevision</c>. Pass 0 to require that the key does not exist.
-    /// </summary>
+    /// <summary>Pass 0 to require that the key does not exist.</summary>
     public static Compare ModRevisionEquals(byte[] key, long modRevision) =>
         new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, modRevision);
 
@@ -439,5 +406,4 @@ internal sealed class TableCatalogue(ITableGroup group, Guid historyId, TimeProv
 
 /// <summary>Identifies a version of the catalogue. A reader remembers it in order to detect or wait for the next change.</summary>
 /// <remarks>When creating one, read the epoch before the revision, so that a change between the two reads is not missed.</remarks>
-/// <param name="Epoch">The catalogue's epoch.</param>
 internal readonly record struct CatalogueVersion(SiteEpoch Epoch, long Revision);

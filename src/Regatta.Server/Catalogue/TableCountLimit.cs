@@ -3,7 +3,6 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Derives a node's table limit from its open file limit and memory, and builds the errors that report too many tables.</summary>
 internal sealed class TableCountLimit(long nodeId, OpenFileLimit files)
 {
     public long MaxOpenFiles => files.MaxFiles;
@@ -11,10 +10,7 @@ internal sealed class TableCountLimit(long nodeId, OpenFileLimit files)
     /// <summary>The number of tables at which the node refuses to create more.</summary>
     public int MaxTables => files.MaxTables;
 
-    /// <summary>
-    /// The maximum number of tables that the node opens. It is slightly above the limit for creating tables, which concurrent requests on
-    /// several nodes can overshoot.
-    /// </summary>
+    /// <summary>Slightly above the limit for creating tables, which concurrent requests on several nodes can overshoot.</summary>
     public int MaxOpenTables => MaxTables + Math.Min(MaxTables / 8, 8);
 
     /// <summary>Whether the number of tables has reached 80% of the limit, at which point the operator should raise the limit.</summary>

@@ -5,10 +5,7 @@ using Regatta.Core.Queries;
 
 namespace Regatta.Server.Events;
 
-/// <summary>
-/// Looks up the previous values for watch events (etcd's <c>prev_kv</c>) in the changelog, using <see cref="PreviousValueLookup"/>.
-/// Compacted values are not available. Not thread-safe.
-/// </summary>
+/// <summary>Looks up the <c>prev_kv</c> of watch events in the changelog, unless it was compacted. Not thread-safe.</summary>
 /// <param name="openChanges">Opens a changelog reader that starts at the given revision.</param>
 /// <remarks>
 /// A snapshot with a different history can replace the table at any time, so a lookup can return a value from the wrong history. After a
@@ -28,17 +25,11 @@ internal sealed class PreviousValueReader(Func<long, ChangeParts, IChangeReader>
     /// <inheritdoc cref="PreviousValueLookup.CachedBytes"/>
     public long CachedBytes => _pastValues.CachedBytes;
 
-    /// <summary>
-    /// Returns the placeholder to use when an event's previous value was compacted. It contains only the key and mod revision. Returns null
-    /// if the key did not exist before the event.
-    /// </summary>
+    /// <summary>Contains only the key and mod revision. Null if the key did not exist before the event.</summary>
     public static KeyRecord? CompactedPlaceholder(in WatchEvent change) =>
         change.PreviousModRevision == 0 ? null : new KeyRecord(change.Key, new RecordHeader(0, change.PreviousModRevision, 0), default);
 
-    /// <summary>Looks up the key's record as it was before the given event.</summary>
-    /// <returns>
-    /// The record, a placeholder if it was compacted, or null if the key did not exist. See <see cref="WatchEvent.Previous"/>.
-    /// </returns>
+    /// <returns>The record, a placeholder if it was compacted, or null if the key did not exist.</returns>
     /// <exception cref="TableClosedException">The table was closed, or its state is being replaced.</exception>
     /// <exception cref="InvalidDataException">The changelog is damaged.</exception>
     public KeyRecord? Find(in WatchEvent change)

@@ -4,10 +4,7 @@ using Regatta.Core.Changes;
 
 namespace Regatta.Server.Events;
 
-/// <summary>
-/// Converts changelog records to watch events, in order. It works one record at a time, so it can handle revisions of any size. Not
-/// thread-safe.
-/// </summary>
+/// <summary>Decodes one changelog record at a time, so that it can handle revisions of any size. Not thread-safe.</summary>
 /// <remarks>
 /// The keys that a range delete removed are stored in additional records. The transaction's later operations produce their events only
 /// after those records have been read.
@@ -43,7 +40,6 @@ internal sealed class RevisionEventDecoder(ChainHash? initialChain)
     public bool ContinuesHistory(in StoredChange record) =>
         _current is not null || initialChain is not { } chain || ChangeCodec.ContinuesChain(chain, record.Revision, record.Record);
 
-    /// <summary>Converts a changelog record, and appends the resulting events to <c>events</c>.</summary>
     /// <param name="record">The next record of the changelog. On the first call, it must be the first record of a revision.</param>
     /// <exception cref="InvalidDataException">The record is not a valid successor of the previous one.</exception>
     public void Decode(in StoredChange record, List<WatchEvent> events)

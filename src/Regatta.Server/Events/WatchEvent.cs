@@ -2,8 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.Server.Events;
 
-/// <summary>A put or delete of one key, as a watch reports it.</summary>
-/// <param name="RevisionInfo">The revision in which the change was made.</param>
 /// <param name="IndexInRevision">The zero-based index of the change within the revision. A range delete counts as one change.</param>
 /// <param name="Value">Empty for a key that was deleted.</param>
 /// <param name="CreateRevision">The key's create revision after the change, or 0 for a delete.</param>

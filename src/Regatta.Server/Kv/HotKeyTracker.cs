@@ -56,7 +56,6 @@ internal sealed class HotKeyTracker(TimeProvider time)
         }
     }
 
-    /// <summary>Merges the reports of several nodes by adding up the call rates of each key and table. Keeps only the busiest.</summary>
     public static HotKeysResponse Merge(IReadOnlyList<HotKeysResponse> parts)
     {
         HotKeysResponse sum = new();

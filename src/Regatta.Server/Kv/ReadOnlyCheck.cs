@@ -8,7 +8,7 @@ namespace Regatta.Server.Kv;
 /// <summary>Refuses the writes and lease calls of clients while their table is staged or being imported. Thread-safe.</summary>
 internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, RingAlias alias)
 {
-    /// <summary>Refuses a write to a read-only table. Costs only two volatile reads if the table is writable.</summary>
+    /// <summary>Costs only two volatile reads if the table is writable.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
     public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
         table.IsReadOnly ? ThrowIfImportingAsync(table, deadline)
@@ -81,10 +81,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
     }
 
-    /// <summary>
-    /// Throws if the table is still being imported. Brings this node's catalogue up to date first, so that a write is not refused right
-    /// after the import was finished through another node.
-    /// </summary>
+    /// <summary>Catches up first, so that a write is not refused right after another node has finished the import.</summary>
     private async ValueTask ThrowIfImportingAsync(ServedTable table, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);

@@ -17,26 +17,18 @@ internal sealed class RequireLeaderCheck(
     ServedTables tables, RingAlias alias, SiteLeadership leadership, ReadFreshnessGate freshness, ServerOptions options,
     TimeSpan electionTimeout, NodeStallDetector progress, TimeProvider time)
 {
-    /// <summary>
-    /// The number of election timeouts without a Raft leader after which streams that require one are cancelled, as in etcd.
-    /// </summary>
+    /// <summary>After this many, streams that require a leader are cancelled, as in etcd.</summary>
     private const int MaxLeaderlessElectionTimeouts = 3;
 
     private const string KeepAliveMethod = "Lease.LeaseKeepAlive";
 
     private static readonly TimeSpan MaxStaleness = TimeSpan.FromSeconds(10);
 
-    /// <summary>
-    /// Whether the table has a Raft leader. Also returns true for an unknown table, so that the client gets an error about the missing
-    /// table rather than "no leader".
-    /// </summary>
+    /// <summary>Also true for an unknown table, so that the client hears of the missing table rather than "no leader".</summary>
     public bool HasLeader(ByteString name) =>
         tables.Find(name) is not { } table || (HasUsableLeader(table) && HasUsableLeader(alias.GetReadSource(table)));
 
-    /// <summary>
-    /// Refuses a call that requires a leader if the table has none. Lease renewals at a follower site are exempt, because that site only
-    /// forwards them.
-    /// </summary>
+    /// <summary>Lease renewals at a follower site are exempt, because that site only forwards them.</summary>
     /// <exception cref="ServerException">The call requires a leader, and there is none.</exception>
     public void ThrowIfNoLeader(Call call, ByteString table)
     {

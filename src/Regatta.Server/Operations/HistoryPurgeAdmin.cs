@@ -60,7 +60,6 @@ internal sealed class HistoryPurgeAdmin(
         }
     }
 
-    /// <summary>Looks up the table, and throws if it cannot be purged as requested.</summary>
     /// <returns>The table to purge, or null if it has been deleted.</returns>
     private async Task<ServedTable?> GetPurgeableTableAsync(PurgeRequest request, CallDeadline deadline)
     {

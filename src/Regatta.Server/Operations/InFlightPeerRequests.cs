@@ -8,13 +8,11 @@ internal sealed class InFlightPeerRequests
 {
     private readonly ConcurrentDictionary<ByteString, CancellationTokenSource> _cancellations = new();
 
-    /// <summary>
-    /// Runs a request. The request is registered before <paramref name="work"/> starts, so it can be cancelled by id from the outset.
-    /// </summary>
+    /// <summary>Registers the request before the work starts, so that it can be cancelled from the outset.</summary>
     public async Task<T> RunAsync<T>(ByteString id, Func<CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
-        // This token source is never disposed, so that Withdraw can safely race with the end of the request. Nothing leaks, because it has
-        // no timer and is not linked to another token.
+        // This token source is never disposed, so that Cancel can safely race with the end of the request. Nothing leaks, because it has no
+        // timer and is not linked to another token.
         CancellationTokenSource cancellation = _cancellations.GetOrAdd(id, static _ => new CancellationTokenSource());
         using CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(cancellation.Token, cancellationToken);
         try

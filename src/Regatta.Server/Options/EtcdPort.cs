@@ -5,7 +5,6 @@ namespace Regatta.Server.Options;
 
 /// <summary>A port that serves one table to etcd clients. It listens on the same network interface as <c>api.address</c>.</summary>
 /// <param name="Number">The port number, or 0 to let the operating system choose a free port.</param>
-/// <param name="Table">The table's name.</param>
 public sealed record EtcdPort(int Number, string Table)
 {
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{Number}={Table}");

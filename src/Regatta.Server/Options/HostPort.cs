@@ -4,9 +4,7 @@ using System.Net;
 
 namespace Regatta.Server.Options;
 
-/// <summary>
-/// Parses and classifies the HOST:PORT addresses by which nodes reach each other. A numeric IPv6 address is written in brackets.
-/// </summary>
+/// <summary>Parses HOST:PORT addresses. A numeric IPv6 address is written in brackets.</summary>
 internal static class HostPort
 {
     public static bool IsValid(string text) => TrySplit(text, out _, out _);

@@ -56,9 +56,6 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         return served.Find(name) is null && served.Snapshot.FindFault(name.Span) is null ? null : served.Get(name);
     }
 
-    /// <summary>
-    /// Compares a staged table with its draft. Returns the changes that a release would make, and any rules that they violate.
-    /// </summary>
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
     {

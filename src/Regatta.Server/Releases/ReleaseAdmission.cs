@@ -12,10 +12,7 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>
-/// Checks a new release or release plan before anything is written. Refuses it if the site could not carry it out, for example because disk
-/// space is low or a ring has no sites. Thread-safe.
-/// </summary>
+/// <summary>Refuses a release or plan that the site could not carry out, before anything is written. Thread-safe.</summary>
 internal sealed class ReleaseAdmission(
     ServedTables served, TableCapacityCheck tables, SiteHealthQueries reports, IGroupHost groups, TxnWorkLimiter cost,
     ServerOptions options, TimeProvider time)
@@ -25,9 +22,6 @@ internal sealed class ReleaseAdmission(
     private static readonly TimeSpan FirstSiteReportTimeout = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>
-    /// Throws if the site could not carry out a release plan, for example because disk space is low or the plan needs too many tables.
-    /// </summary>
     /// <param name="plan">Must be valid according to <see cref="ReleasePlanValidator.Validate"/>.</param>
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {
@@ -62,10 +56,7 @@ internal sealed class ReleaseAdmission(
         }
     }
 
-    /// <summary>
-    /// Refuses a new plan or release if disk space is low. Without this check, it could use up the reserved disk space that aborts,
-    /// rollbacks and hotfixes need.
-    /// </summary>
+    /// <summary>A new plan or release could use up the reserved disk space that aborts, rollbacks and hotfixes need.</summary>
     public void ThrowIfDiskIsLow()
     {
         if (groups.DiskShortage is { } shortage)

@@ -6,9 +6,7 @@ using Regatta.Server.Releases.Judging;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>
-/// Decides who is allowed to control a table's releases, and how much of the release status each caller sees. Thread-safe.
-/// </summary>
+/// <summary>Decides who may control a table's releases, and how much of their status each caller sees. Thread-safe.</summary>
 internal sealed class ReleaseAuthorizer(Authorizer access)
 {
     private const string RedactedText = "(hidden: requires the right to read the whole table)";
@@ -27,9 +25,7 @@ internal sealed class ReleaseAuthorizer(Authorizer access)
 
     public void AuthorizeDiff(Call call, string table) => access.Authorize(call, RequiredAccess.ReadAll(table));
 
-    /// <summary>
-    /// Authorizes a request for the release status. Only refusals are written to the audit log, because the call changes nothing.
-    /// </summary>
+    /// <summary>Only refusals are written to the audit log, because the call changes nothing.</summary>
     public void AuthorizeStatus(Call call, string table)
     {
         AccessRights right =
@@ -42,10 +38,7 @@ internal sealed class ReleaseAuthorizer(Authorizer access)
 
     public bool CanReadValues(Call call, string table) => access.Allows(call, RequiredAccess.ReadAll(table));
 
-    /// <summary>
-    /// Returns a copy of the status without credentials. Also hides any text that could quote a value that the caller is not allowed to
-    /// read.
-    /// </summary>
+    /// <summary>Returns a copy without credentials, and without text that could quote a value that the caller may not read.</summary>
     public ReleaseStatus Redact(Call call, ReleaseStatus status)
     {
         ReleaseStatus redacted = status.Clone();

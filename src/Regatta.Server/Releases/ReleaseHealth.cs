@@ -9,10 +9,7 @@ namespace Regatta.Server.Releases;
 /// <summary>Summarizes staged tables for metrics and <c>regatta status</c>, from this node's copies. Thread-safe.</summary>
 internal sealed class ReleaseHealth(StagedTables staged, RingTableUpdater rings, SiteLeadership leadership, TimeProvider time)
 {
-    /// <summary>
-    /// Returns the release progress of all staged tables. Empty at a follower site, which could otherwise keep reporting a long-finished
-    /// release while it is cut off.
-    /// </summary>
+    /// <summary>Empty at a follower site, which could otherwise keep reporting a long-finished release while it is cut off.</summary>
     public IEnumerable<ReleaseProgress> GetAll() => leadership.IsLeaderSite ? staged.All.Select(GetProgress).OfType<ReleaseProgress>() : [];
 
     public IEnumerable<HealthFinding> StuckReleases() => GetAll().Select(static progress => progress.GetFinding()).OfType<HealthFinding>();

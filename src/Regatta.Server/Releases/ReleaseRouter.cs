@@ -16,9 +16,6 @@ internal sealed class ReleaseRouter(
     // because the leader site has already committed the change.
     private static readonly TimeSpan ReplicationTimeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>Runs a release operation on the named table at the leader site, forwarding it there if necessary.</summary>
-    /// <param name="request">The request to forward if this is a follower site.</param>
-    /// <param name="run">Performs the operation if this is the leader site.</param>
     public async Task<T> RunAsync<T>(Call call, string name, IMessage request, Func<ServedTable, CallDeadline, Task<T>> run)
         where T : IMessage
     {
@@ -55,9 +52,6 @@ internal sealed class ReleaseRouter(
         }
     }
 
-    /// <summary>
-    /// Whether the effects of a forwarded release command have been replicated to this node, given the leader site's reply to it.
-    /// </summary>
     private bool IsReplicated(string name, IMessage reply)
     {
         try

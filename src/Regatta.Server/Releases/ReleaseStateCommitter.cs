@@ -11,10 +11,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>
-/// Commits the steps of a release, such as starting or aborting it. Each step updates the staged table's <c>Decision</c>, the release state
-/// that says what each ring should contain. Runs on any node of the leader site. Thread-safe.
-/// </summary>
+/// <summary>Commits release steps to the staged table's <c>Decision</c>, on any node of the leader site. Thread-safe.</summary>
 internal sealed partial class ReleaseStateCommitter(
     StagedTables staged, ServedTables served, WriteGate gate, TableReconciler reconciler,
     TimeProvider time, ILogger<ReleaseStateCommitter> logger)
@@ -22,9 +19,7 @@ internal sealed partial class ReleaseStateCommitter(
     /// <summary>Raised when this node has committed a change to a table's release state.</summary>
     public WakeAllSignal Committed { get; } = new();
 
-    /// <summary>
-    /// Commits one step of a release to the staged table. The ring tables are updated separately; see <see cref="RingTableUpdater"/>.
-    /// </summary>
+    /// <summary>The ring tables are updated separately; see <see cref="RingTableUpdater"/>.</summary>
     /// <param name="step">Applies the step to the release state, or throws. Called again if a concurrent step is committed first.</param>
     /// <param name="enablesStaging">True if this step turns on staged releases. Otherwise the table must already be staged.</param>
     /// <exception cref="ServerException">The step was refused, or its outcome is unknown.</exception>
@@ -72,10 +67,7 @@ internal sealed partial class ReleaseStateCommitter(
         }
     }
 
-    /// <summary>
-    /// Returns each ring's copy of a staged table, if it exists. First waits for this node to open the copies and apply their committed
-    /// entries.
-    /// </summary>
+    /// <summary>Returns the existing ring tables, once this node has opened them and applied their committed entries.</summary>
     public async Task<ServedTable[]> CatchUpOnRingsAsync(ServedTable table, CallDeadline deadline)
     {
         await reconciler.CatchUpAsync(deadline);

@@ -126,8 +126,8 @@ internal sealed partial class RingTableReconciler(
         if (decision.Table == table.Name && served.Snapshot.Find(StagedTableNames.DraftOf(table.Name)) is { } draft)
             await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
         // Once staged releases are off, the table can use any revision number, including those that were reserved for its rings. Jump past
-        // the highest ring revision first, so that no number is used twice. Add Stride (the step between a ring's revisions), because a
-        // ring table might still apply one more command.
+        // the highest ring revision first, so that no number is used twice. Add RevisionStride, because a ring table might still apply one
+        // more command.
         long highestRevision = staged.GetRingTables(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
         await breaks.EnsureBreakAboveAsync(table, (ulong)(highestRevision + StagedRevisionScheme.RevisionStride), mayBreak: true, deadline);
         using StagedView view = StagedTables.OpenView(table);

@@ -9,24 +9,16 @@ using Regatta.Server.Sites;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>
-/// Updates each ring's copy of a staged table to the content that the table's release state assigns to that ring. Runs on any node of the
-/// leader site. Thread-safe.
-/// </summary>
+/// <summary>Updates the ring tables to match the release state. Runs on any node of the leader site. Thread-safe.</summary>
 internal sealed class RingTableUpdater(StagedTables staged, WriteGate gate, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan TakeoverDelay = TimeSpan.FromSeconds(2);
 
-    /// <summary>
-    /// Tracks how long each ring table has been waiting for an update: the revision at which it is stuck, and the time at which this node
-    /// first noticed.
-    /// </summary>
+    /// <summary>The revision at which each ring table is stuck, and the timestamp at which this node first noticed.</summary>
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, long>> _laggingSince = [];
 
-    /// <summary>
-    /// Updates each ring's copy of a staged table. Returns once all copies exist and reflect the given release state or a later one.
-    /// </summary>
+    /// <summary>Returns once all ring tables exist and reflect the given release state or a later one.</summary>
     /// <exception cref="ServerException">
     /// The table was replaced, or the deadline passed. In the latter case the release controller finishes the updates in the background.
     /// </exception>
@@ -62,9 +54,7 @@ internal sealed class RingTableUpdater(StagedTables staged, WriteGate gate, Time
         }
     }
 
-    /// <summary>
-    /// Tries once to bring each ring's copy of a staged table up to date with the release. Skips copies that do not exist yet.
-    /// </summary>
+    /// <summary>Tries once, and skips ring tables that do not exist yet.</summary>
     public Task TryUpdateAllAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
         decision.Rings.Where(ring => !IsUpToDate(table, decision, ring))
             .Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
@@ -100,7 +90,6 @@ internal sealed class RingTableUpdater(StagedTables staged, WriteGate gate, Time
         return time.GetElapsedTime(lag.Item2) >= TakeoverDelay;
     }
 
-    /// <summary>Tries once to update the named ring's table, and returns whether an update was applied.</summary>
     private async Task<bool> TryUpdateAsync(ServedTable table, string name, CancellationToken cancellationToken)
     {
         try

@@ -8,9 +8,7 @@ using Regatta.Server.Releases.Webhooks;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>
-/// Delivers one table's release events to its webhook. An instance runs on the Raft leader and lasts for one term. Not thread-safe.
-/// </summary>
+/// <summary>An instance runs on the table's Raft leader, and lasts for one term. Not thread-safe.</summary>
 /// <remarks>
 /// HTTP requests run in the background, but only <c>StepAsync</c> commits their results. <c>ReleaseController</c> calls it between its own
 /// updates of the release state, so their commits never conflict.

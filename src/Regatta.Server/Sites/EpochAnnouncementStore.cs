@@ -40,10 +40,7 @@ internal sealed partial class EpochAnnouncementStore(NodeDirectory directory, IL
             : throw new InvalidDataException($"the announcement of the leader site is larger than {MaxAnnouncementBytes} bytes");
     }
 
-    /// <summary>
-    /// Builds the event that gives <see cref="SiteState"/> an announced epoch and the addresses of its leader site. The announcement must
-    /// already have been verified.
-    /// </summary>
+    /// <summary>The announcement must already have been verified.</summary>
     public static SiteEvent.EpochAnnounced ToEvent(Meeting announcement) => new(
         CommandMessages.FromProto(announcement.Epoch),
         [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryParse(text, out Uri? url) ? url : null).OfType<Uri>()]);

@@ -123,7 +123,6 @@ internal sealed partial class EpochGossip(
             yield return $"other sites would not follow this one after `regatta site recover`: {error.Message}";
     }
 
-    /// <summary>Exchanges epochs with a node.</summary>
     /// <returns>The other node's answer, already processed by this node. Null if this site follows Go Regatta.</returns>
     /// <exception cref="LeaderSiteException">The other node refuses the call, or does not answer.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
@@ -187,7 +186,6 @@ internal sealed partial class EpochGossip(
             && (rights.LocalIdentity?.Groups ?? []).SequenceEqual(node.Groups ?? []);
     }
 
-    /// <summary>Handles a gossip message from another site, and replies with the latest epoch that this node knows.</summary>
     /// <param name="path">
     /// The sending site, followed by the relays that forwarded the message. See <see cref="Call.ForwardingPath"/>.
     /// </param>

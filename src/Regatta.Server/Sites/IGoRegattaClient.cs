@@ -3,9 +3,7 @@ using Regatta.Replication.Pull;
 
 namespace Regatta.Server.Sites;
 
-/// <summary>
-/// A client for one node of a leader site that runs Go Regatta. A failed call throws a <see cref="LeaderSiteException"/>. Thread-safe.
-/// </summary>
+/// <summary>Calls a single node. A failed call throws a <see cref="LeaderSiteException"/>. Thread-safe.</summary>
 internal interface IGoRegattaClient
 {
     Task<long> GetShardIdAsync(string table, CancellationToken cancellationToken);

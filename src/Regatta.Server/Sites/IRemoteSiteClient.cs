@@ -42,8 +42,8 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
     Task<TraceResponse> TraceUpstreamsAsync(Uri node, TraceRequest request, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Requests watermarks, from which staleness is calculated. A watermark is a table's revision at the leader site at a known time. A
-    /// request for all tables gets those that the upstream already has. A request for one table gets a new one from the leader site.
+    /// A request for all tables gets the watermarks that the upstream already has. A request for one table gets a new one from the leader
+    /// site.
     /// </summary>
     Task<ProbeResponse> ProbeWatermarksAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken);
 
@@ -66,7 +66,6 @@ internal interface IRemoteSiteClient : ILeaderSiteClient
 
     Task<VoteResponse> RequestVoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken);
 
-    /// <summary>Asks a node of any site which tables it has, and at which revisions.</summary>
     Task<InventoryResponse> GetInventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
     /// <summary>

@@ -87,9 +87,7 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
         '\n', "regatta site node 1", message.HistoryId.ToBase64(), message.Node.Site.ToBase64(), $"{message.Node.NodeId}",
         Uri.EscapeDataString(message.Node.SiteName), Uri.EscapeDataString(message.Node.Address)));
 
-    /// <summary>
-    /// Returns the bytes to sign. The fixed first line ensures that they cannot be confused with anything else that the key signs.
-    /// </summary>
+    /// <summary>The fixed first line ensures that these bytes cannot be confused with anything else that the key signs.</summary>
     private static byte[] AnnouncementPayload(Meeting announcement) => Encoding.UTF8.GetBytes(string.Join(
         '\n',
         [

@@ -1,6 +1,5 @@
 namespace Regatta.Server.Sites;
 
-/// <summary>An input of <see cref="RecoveryState.Step"/>.</summary>
 internal abstract record RecoveryEvent
 {
     private RecoveryEvent() { }

@@ -29,7 +29,6 @@ internal enum SiteRole
 /// A site leads if its catalogue's epoch names it, and the node has not heard of a later one. <see cref="RecoveryState"/> decides when
 /// it accepts writes. The model is <c>tla/SiteEpochs.tla</c>.
 /// </remarks>
-/// <param name="SiteId">Id of this site.</param>
 /// <param name="IsFirstLeaderSite">Whether this site was the first leader site, which leads in epoch 0.</param>
 /// <param name="RecoveredFromEpoch">
 /// The epoch in which this site led before <c>regatta site recover</c> gave it a new id. Null if it is not a recovered leader site.
@@ -158,10 +157,7 @@ internal sealed record SiteState(Guid SiteId, bool IsFirstLeaderSite, SiteEpoch?
         (this with { Upstream = upstream }, effects);
 }
 
-/// <summary>The facts about a local table that <see cref="SiteState"/> bases its decisions on.</summary>
 /// <param name="Epoch">The latest epoch that the table has entered.</param>
-/// <param name="IsInitialSyncDone">Whether this node has finished its initial fetch of the table.</param>
-/// <param name="CreatedInEpoch">The number of the epoch in which the table was created.</param>
 internal readonly record struct TableEpochState(SiteEpoch Epoch, bool IsInitialSyncDone, long CreatedInEpoch, bool IsErased = false)
 {
     /// <summary>Whether the table was created before the latest recovery.</summary>

@@ -13,7 +13,6 @@ namespace Regatta.Server.Sites;
 /// <remarks>See docs/design/decisions/0063.</remarks>
 internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
 {
-    /// <summary>The message that tells the operator what to do when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string MissedWitnessesMessage =
         "this site is out of date: it never received the change that set up witnesses, and may also lack recent writes. "
             + "To keep those writes, run `regatta site promote --force` at a site that has them. "
@@ -38,7 +37,7 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
     {
         get
         {
-            // The witness set is cached until catalogue.Place changes. Read Place first, so that a concurrent change causes at worst an
+            // The witness set is cached until catalogue.Version changes. Read it first, so that a concurrent change causes at worst an
             // extra read, never a stale cache entry.
             CatalogueVersion version = catalogue.Version;
             if (_cachedWitnesses is not { } cached || cached.Version != version)
@@ -79,7 +78,7 @@ internal sealed class WitnessLease(TableCatalogue catalogue, TimeProvider time)
             _reportedWitnesses = remote;
     }
 
-    /// <summary>Records a renewal of the lease. Calls must not overlap.</summary>
+    /// <summary>Calls must not overlap.</summary>
     /// <param name="requestedAt">
     /// The start of the lease: the timestamp at which this node requested the oldest of the votes that make up the majority.
     /// </param>

@@ -12,7 +12,7 @@ internal static class WitnessSets
 
     public static IEnumerable<string> Names(this IEnumerable<Witness> sites) => sites.Select(static site => site.Name);
 
-    /// <summary>Whether this witness set is older than the other. Compares the epochs first, then the versions.</summary>
+    /// <summary>Compares the epochs first, then the versions.</summary>
     /// <exception cref="InvalidDataException">An epoch is malformed.</exception>
     public static bool IsOlderThan(this WitnessSet set, WitnessSet other) =>
         (CommandMessages.FromProto(set.Epoch), set.Version).CompareTo((CommandMessages.FromProto(other.Epoch), other.Version)) < 0;

@@ -15,10 +15,7 @@ internal static class DirectoryCopyDetector
 {
     private const string FileName = "place";
 
-    /// <summary>
-    /// Whether the data directory is a copy of the one on which <c>MarkAsOriginal</c> was called. Returns false if there is no way to tell,
-    /// for example because the file that <c>MarkAsOriginal</c> writes is missing.
-    /// </summary>
+    /// <summary>Returns false if there is no way to tell, for example because the marker file is missing.</summary>
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);

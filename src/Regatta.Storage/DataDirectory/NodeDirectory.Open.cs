@@ -4,7 +4,6 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Storage.DataDirectory;
 
-// Opens a directory: locks it, checks or creates its identity, and cleans up after a crash.
 public sealed partial class NodeDirectory
 {
     /// <summary>Opens a node's directory, or creates it if it does not exist or is empty.</summary>

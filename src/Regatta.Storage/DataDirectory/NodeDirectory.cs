@@ -58,7 +58,6 @@ public sealed partial class NodeDirectory : IDisposable
 
     public string Root { get; }
 
-    /// <summary>The node's identity, as stored in <c>node.json</c>.</summary>
     public NodeIdentity Identity => Volatile.Read(ref _identity);
 
     /// <summary>Whether the directory was newly initialized when this instance opened it.</summary>
@@ -104,12 +103,11 @@ public sealed partial class NodeDirectory : IDisposable
     /// <summary>The directory with the key and certificate of a node that joined with a token. It might not exist.</summary>
     public static string JoinCredentialsPath(string root) => Path.Combine(root, "join");
 
-    /// <summary>The directory for temporary files. It is emptied at every start.</summary>
+    /// <summary>Emptied at every start.</summary>
     public string ScratchPath => Path.Combine(Root, "scratch");
 
     public string ScrubPositionPath => Path.Combine(Root, "scrub.json");
 
-    /// <summary>Gives access to the directories that hold the table data of a Raft group.</summary>
     public TableCopyStore GetTableCopies(long groupId) => new(Path.Combine(TablesPath, groupId.ToString(CultureInfo.InvariantCulture)));
 
     /// <summary>The directory for snapshot downloads, with one subdirectory per Raft group. It might not exist.</summary>
@@ -157,7 +155,7 @@ public sealed partial class NodeDirectory : IDisposable
             new NodeIdentity(old.Role, old.NodeId, old.HistoryId, storeId, NodeState.Member, []) { PredecessorEpoch = predecessorEpoch });
     }
 
-    /// <summary>Stores <see cref="NodeIdentity.ConfiguredAddress"/>. Durable when it returns.</summary>
+    /// <summary>Durable when it returns.</summary>
     public void SetConfiguredAddress(string address) => UpdateIdentity(identity => identity with { ConfiguredAddress = address });
 
     /// <summary>Durably makes this node the only member of a new site. Call once, from one thread, instead of <see cref="Join"/>.</summary>
@@ -194,7 +192,6 @@ public sealed partial class NodeDirectory : IDisposable
     public void SetInitialNodeIds(ImmutableArray<long> ids) =>
         UpdateIdentity(identity => identity.InitialNodeIds.IsEmpty ? identity with { InitialNodeIds = ids } : identity);
 
-    /// <summary>Durably stores the site's current member list.</summary>
     /// <param name="nodes">Each node's address (HOST:PORT), keyed by node id.</param>
     public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => UpdateIdentity(identity => identity with { Nodes = nodes });
 
@@ -243,7 +240,7 @@ public sealed partial class NodeDirectory : IDisposable
         AcceptCopy();
     }
 
-    /// <summary>Releases the directory's lock. Close everything in the directory first.</summary>
+    /// <summary>Close everything in the directory first.</summary>
     public void Dispose() => _directoryLock.Dispose();
 
     private string RestoredMarkerPath => Path.Combine(Root, "restored");

@@ -6,14 +6,11 @@ namespace Regatta.Storage.DataDirectory;
 /// <summary>Whether a node was set up for the leader site or a follower site; fixed at the first start of its data directory.</summary>
 public enum NodeRole
 {
-    /// <summary>A node of the leader site.</summary>
     Leader = 1,
 
-    /// <summary>A node of a follower site.</summary>
     Follower = 2,
 }
 
-/// <summary>Whether a node has yet to join its site, is recovering from a lost disk, or is a full member.</summary>
 public enum NodeState
 {
     /// <summary>The node does not belong to a site yet.</summary>
@@ -43,7 +40,6 @@ public enum NodeState
 /// joined a site.
 /// </param>
 /// <param name="StoreId">The store id: a random id of this data directory. A recreated directory gets a new one.</param>
-/// <param name="State">Whether the node is new, recovering from a lost disk, or a full member.</param>
 /// <param name="Founders">Store ids of the nodes that founded the site; empty for a site of one node.</param>
 public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid HistoryId, Guid StoreId, NodeState State, ImmutableArray<Guid> Founders)
 {

@@ -19,7 +19,6 @@ namespace Regatta.Storage.DataDirectory;
 /// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableCopyStore(string root)
 {
-    /// <summary>The number of the directory that holds a new table's first copy: <c>tables/GROUP/0</c>.</summary>
     public static readonly UInt128 InitialCopyId = 0;
 
     public IReadOnlyList<UInt128> CopyIds =>
@@ -37,7 +36,7 @@ public sealed class TableCopyStore(string root)
     public bool Contains(UInt128 name)
     {
         if (!Directory.Exists(PathOf(name))) return false;
-        // A concurrent call to Stage might have renamed the directory without having synced the rename yet.
+        // A concurrent call to StageSnapshot might have renamed the directory without having synced the rename yet.
         DurableFile.SyncDirectory(root);
         return true;
     }
@@ -102,9 +101,7 @@ public sealed class TableCopyStore(string root)
         return isNumber && name.ToString("x", CultureInfo.InvariantCulture) == text ? name : null;
     }
 
-    /// <summary>
-    /// Reads the flushed index and revision of the table copy at a path. Null if its <c>FLUSHED</c> file is missing or damaged.
-    /// </summary>
+    /// <summary>Null if the copy's <c>FLUSHED</c> file is missing or damaged.</summary>
     private static AppliedState? TryReadFlushed(string path)
     {
         try

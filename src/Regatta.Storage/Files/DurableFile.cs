@@ -23,7 +23,6 @@ public static class DurableFile
         }
     }
 
-    /// <summary>Syncs a directory, so that file creations, renames and deletions in it survive a power loss.</summary>
     public static void SyncDirectory(string path)
     {
         using SafeFileHandle? directory = FileSystem.OpenDirectory(path);

@@ -38,9 +38,7 @@ internal static class AppliedRecord
     private const int HasHistoryOffset = 137;
     private const int ChecksumOffset = 156;
 
-    /// <param name="target">The destination, at least <see cref="Bytes"/> long.</param>
     /// <param name="hasHistory">Whether the table keeps earlier versions of its keys (see <see cref="HistoryRecord"/>).</param>
-    /// <returns>The slice of <paramref name="target"/> that holds the encoded record.</returns>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
         target[0] = FormatVersion.Current;
@@ -68,7 +66,7 @@ internal static class AppliedRecord
 
     internal static bool HasHistory(ReadOnlySpan<byte> record) => record.Length == Bytes && record[HasHistoryOffset] == 1;
 
-    /// <summary>Decodes a record. Returns false if its length, format version or checksum is wrong.</summary>
+    /// <summary>Returns false if the record's length, format version or checksum is wrong.</summary>
     internal static bool TryDecode(ReadOnlySpan<byte> record, out AppliedState state)
     {
         state = default;

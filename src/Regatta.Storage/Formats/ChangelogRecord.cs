@@ -42,7 +42,6 @@ internal static class ChangelogRecord
         record.CopyTo(target[HeaderBytes..]);
     }
 
-    /// <summary>Verifies a stored value's format and checksum, and returns the changelog record inside it.</summary>
     /// <exception cref="StorageCorruptionException">The value is damaged, or belongs to another key.</exception>
     internal static ReadOnlySpan<byte> Decode(ReadOnlySpan<byte> value, ReadOnlySpan<byte> key, string directory)
     {

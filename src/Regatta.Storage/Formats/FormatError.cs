@@ -2,9 +2,6 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Formats;
 
-/// <summary>
-/// Creates the corruption exception for a stored record that cannot be decoded; the message names its column family and key.
-/// </summary>
 internal static class FormatError
 {
     internal static StorageCorruptionException Of(string directory, string family, ReadOnlySpan<byte> key, string problem)

@@ -142,7 +142,6 @@ internal static class HistoryRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Checksum(key, target[..17]));
     }
 
-    /// <summary>Decodes a record written by <c>EncodeNumbers</c>.</summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static (long First, long Second) DecodeNumbers(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {

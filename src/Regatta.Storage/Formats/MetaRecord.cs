@@ -8,9 +8,7 @@ namespace Regatta.Storage.Formats;
 /// replicated.
 /// </summary>
 /// <param name="Revision">The marked revision. Compacting at this mark deletes this revision and all earlier ones.</param>
-/// <param name="Time">
-/// An upper bound on when the revision was written, in Unix milliseconds. Never less than the previous mark's time.
-/// </param>
+/// <param name="Time">An upper bound on when the revision was written, in Unix milliseconds.</param>
 /// <param name="Bytes">Total bytes ever written to the changelog, up to and including the revision.</param>
 internal readonly record struct ChangelogMark(long Revision, long Time, long Bytes);
 
@@ -76,7 +74,6 @@ internal static class MetaRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Checksum(key, target[..17]));
     }
 
-    /// <summary>Decodes an entry of the changelog's sparse index.</summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ChangelogMark DecodeMark(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record, string directory)
     {
@@ -105,9 +102,6 @@ internal static class MetaRecord
         return record;
     }
 
-    /// <summary>
-    /// Verifies and returns the content of a hidden record, which holds replicated metadata outside the table's key space.
-    /// </summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory) =>
         BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong checksum)

@@ -28,9 +28,7 @@ internal static class ValueRecord
     /// <summary>Returns the size of the encoded header, including the checksum.</summary>
     internal static int HeaderBytes(in RecordHeader header) => GetChecksumOffset(header.Lease != 0) + sizeof(uint);
 
-    /// <summary>
-    /// Encodes the header and the value. <paramref name="target"/> must have room for <see cref="HeaderBytes"/> plus the value's length.
-    /// </summary>
+    /// <summary><paramref name="target"/> must have room for <see cref="HeaderBytes"/> plus the value's length.</summary>
     internal static void Encode(Span<byte> target, ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
         int checksumOffset = GetChecksumOffset(header.Lease != 0);

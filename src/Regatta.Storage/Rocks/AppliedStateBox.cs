@@ -9,8 +9,6 @@ internal sealed class AppliedStateBox(in AppliedState state)
 {
     internal AppliedState State { get; } = state;
 
-    /// <summary>
-    /// The number of <see cref="PointReadCache"/> misses while the table was in this state. Approximate, because updates are not atomic.
-    /// </summary>
+    /// <summary>Counts misses of the <see cref="PointReadCache"/>. Approximate, because updates are not atomic.</summary>
     internal int CacheMissCount { get; set; }
 }

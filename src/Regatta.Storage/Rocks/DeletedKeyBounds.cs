@@ -19,8 +19,7 @@ internal sealed class DeletedKeyBounds
         }
     }
 
-    /// <summary>Gets the range of deleted keys and resets it.</summary>
-    /// <returns>False if no key was deleted since the previous call.</returns>
+    /// <summary>Also resets the range. Returns false if no key was deleted since the previous call.</summary>
     internal bool TryTake(out byte[] first, out byte[] last)
     {
         lock (_gate)

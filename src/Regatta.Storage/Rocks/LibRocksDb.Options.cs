@@ -2,7 +2,6 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Storage.Rocks;
 
-// RocksDB's C API for options, and for the caches, write buffer manager and thread pools that databases share.
 internal static unsafe partial class LibRocksDb
 {
     [LibraryImport(Library)]

@@ -132,7 +132,7 @@ public sealed unsafe class LogDatabase : IDisposable
         ThrowIfError(error);
     }
 
-    /// <summary>Closes the database. Must be called only once.</summary>
+    /// <summary>Must be called only once.</summary>
     public void Dispose()
     {
         rocksdb_writebatch_destroy(_batch);

@@ -40,7 +40,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
         }
     }
 
-    /// <summary>Takes back the descriptors lent to a table. Call this after the table has closed its files.</summary>
+    /// <summary>Call this after the table has closed its files.</summary>
     internal void Release(object table)
     {
         lock (_gate)

@@ -7,10 +7,9 @@ namespace Regatta.Storage.Rocks;
 /// Caches the results of frequent single-key reads for all tables of a node. An entry is valid only for the table state that it was read
 /// from, so writers never need to invalidate entries. The cache is direct-mapped, lock-free and thread-safe.
 /// </summary>
-/// <param name="maxBytes">The cache's memory limit, in bytes.</param>
 internal sealed class PointReadCache(long maxBytes)
 {
-    /// <summary>The maximum combined size of a cached key and its value. Larger records are not cached.</summary>
+    /// <summary>Applies to the key and the value together.</summary>
     private const int MaxRecordBytes = 512;
 
     /// <summary>The memory that one cache entry can use: the largest record plus object overhead.</summary>
@@ -30,8 +29,6 @@ internal sealed class PointReadCache(long maxBytes)
 
     private Entry?[] Slots => _slots ??= new Entry?[Math.Min(maxBytes / MaxEntryBytes, MaxEntries)];
 
-    /// <summary>Returns the cached result for a key, or null on a miss.</summary>
-    /// <param name="state">The table's current state.</param>
     /// <param name="pendingRevision">
     /// The revision of the table's latest write, which might still be in progress. Results cached at an earlier revision count as misses,
     /// because other readers might already have seen that write.

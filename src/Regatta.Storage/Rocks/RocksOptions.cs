@@ -2,7 +2,6 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>Creates RocksDB's native options from settings in the form of its OPTIONS files.</summary>
 internal static class RocksOptions
 {
     /// <param name="settings">The settings, each in the form <c>name=value</c>.</param>

@@ -57,7 +57,6 @@ internal static unsafe class SstFileRewriter
             .. ListFiles("MANIFEST-*").SkipLast(1),
         ];
 
-        // Lists the matching file names, ordered by RocksDB's file number.
         IEnumerable<string> ListFiles(string pattern) =>
             Directory.GetFiles(directory, pattern).Select(static path => Path.GetFileName(path))
                 .OrderBy(static name => name.Length).ThenBy(static name => name, StringComparer.Ordinal);

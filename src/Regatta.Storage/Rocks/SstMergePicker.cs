@@ -4,10 +4,9 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>Describes an SST file that a RocksDB database currently uses: its column family, LSM level, name and size.</summary>
 internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes)
 {
-    /// <summary>RocksDB's number of the file. Newer files have higher numbers.</summary>
+    /// <summary>Newer files have higher numbers.</summary>
     public long Number => long.Parse(Path.GetFileNameWithoutExtension(Name), CultureInfo.InvariantCulture);
 }
 
@@ -25,7 +24,7 @@ internal static class SstMergePicker
     /// </summary>
     private const int MinMergeGrowthDivisor = 4;
 
-    /// <summary>The maximum number of files in one merge, which limits how long it takes.</summary>
+    /// <summary>Limits how long one merge takes.</summary>
     private const int MaxFilesPerMerge = 512;
 
     /// <summary>

@@ -6,7 +6,6 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
-/// <summary>The RocksDB column families of a table's database: user keys, recent changes, and metadata.</summary>
 internal enum Family
 {
     Data = 0,
@@ -108,7 +107,6 @@ internal sealed unsafe class TableDatabase : SafeHandle
         return new TableDatabase(directory, shared, environment.Options, create);
     });
 
-    /// <summary>Returns a reference that keeps the database open. Dispose the reference to release it.</summary>
     /// <exception cref="TableClosedException">The database is closed.</exception>
     internal DatabasePin Pin()
     {
@@ -119,7 +117,6 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Tells running reads to stop. The cancellation callbacks run on other threads.</summary>
     internal void CancelViews() => _ = _closing.CancelAsync();
 
-    /// <summary>Aborts a running read if the database is about to close.</summary>
     /// <exception cref="TableClosedException"><see cref="CancelViews"/> was called.</exception>
     internal void ThrowIfClosing()
     {
@@ -160,9 +157,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Looks up a key, ignoring writes that have not been flushed. The caller must keep the database open.</summary>
     internal PinnedValue GetPersisted(Family family, ReadOnlySpan<byte> key) => Get(family, _persistedReadOptions, key);
 
-    /// <summary>
-    /// Creates a native iterator. The caller must keep the database open, and destroy the iterator before its read options.
-    /// </summary>
+    /// <summary>The caller must keep the database open, and destroy the iterator before its read options.</summary>
     internal nint NewIterator(Family family, nint readOptions) => rocksdb_create_iterator_cf(handle, readOptions, FamilyHandle(family));
 
     internal nint NewSnapshot() => rocksdb_create_snapshot(handle);
@@ -193,7 +188,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error != 0) Throw(error);
     }
 
-    /// <summary>Creates a RocksDB checkpoint in a new directory. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal void Checkpoint(string directory)
     {
         nint checkpoint = rocksdb_checkpoint_object_create(handle, out nint error);
@@ -218,16 +213,14 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
     }
 
-    /// <summary>Compacts a key range to free the disk space of deleted keys. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal void CompactDeleted(Family family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
         DeletedRangeCompactor.Compact(handle, FamilyHandle(family), first, last);
 
-    /// <summary>RocksDB's sequence number of the latest write. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal long LatestSequence => (long)rocksdb_get_latest_sequence_number(handle);
 
-    /// <summary>
-    /// Whether a RocksDB snapshot older than the given sequence number is still open. The caller must keep the database open.
-    /// </summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal bool HasSnapshotBefore(long sequence) =>
         GetProperty(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
 
@@ -266,7 +259,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>A counter that increases with every flush and compaction. The caller must keep the database open.</summary>
     internal long FilesVersion => Enum.GetValues<Family>().Sum(family => GetProperty(family, "rocksdb.current-super-version-number"));
 
-    /// <summary>Lists the database's live SST files. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal List<LiveFile> ListFiles() => SstMergePicker.List(handle);
 
     /// <summary>Rewrites adjacent files of one level as one file, on this thread. The caller must keep the database open.</summary>
@@ -339,7 +332,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         return failure;
     }
 
-    /// <summary>Reads a numeric property of RocksDB. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal long GetProperty(Family family, string name)
     {
         if (rocksdb_property_int_cf(handle, FamilyHandle(family), name, out ulong value) != 0)
@@ -382,7 +375,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 }
 
-/// <summary>A reference that keeps a <c>TableDatabase</c> open for the scope of a <c>using</c>. Unrelated to etcd's leases.</summary>
+/// <summary>A reference that keeps a <c>TableDatabase</c> open for the scope of a <c>using</c>.</summary>
 internal readonly ref struct DatabasePin(TableDatabase database)
 {
     public void Dispose() => database.DangerousRelease();

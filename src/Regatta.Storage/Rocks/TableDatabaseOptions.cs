@@ -8,10 +8,7 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal sealed class TableDatabaseOptions : IDisposable
 {
-    /// <summary>
-    /// The names of the column families. RocksDB always creates "default", so user data goes there. Leaving it unused would waste memory in
-    /// every table.
-    /// </summary>
+    /// <summary>RocksDB always creates "default", so user data goes there. Leaving it unused would waste memory in every table.</summary>
     internal static readonly string[] FamilyNames = ["default", "changelog", "meta"];
 
     // RocksDB starts a new MANIFEST once the current one is larger than MaxManifestBytes and has grown by more than ManifestGrowthPercent.

@@ -10,7 +10,6 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal static class AppliedStateStorage
 {
-    /// <summary>Writes the applied state as part of the given batch.</summary>
     /// <param name="hasHistory">Whether the index of old key versions is complete up to the state's revision.</param>
     internal static void Put(TableBatch batch, in AppliedState state, bool hasHistory)
     {
@@ -27,10 +26,7 @@ internal static class AppliedStateStorage
         return stored.Found && AppliedRecord.HasHistory(stored.Bytes);
     }
 
-    /// <summary>
-    /// Reads the applied state. Uses the RocksDB snapshot in <paramref name="readOptions"/> if there is one, and otherwise the latest data.
-    /// The caller must keep the database open.
-    /// </summary>
+    /// <summary>Reads from the snapshot in the read options, if there is one. The caller must keep the database open.</summary>
     internal static AppliedState Read(TableDatabase database, nint readOptions)
     {
         using PinnedValue stored = database.Get(Family.Meta, readOptions, MetaRecord.AppliedKey);

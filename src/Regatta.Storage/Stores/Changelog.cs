@@ -27,10 +27,10 @@ internal sealed class Changelog
     /// <summary>The oldest revision that can be read. If the changelog is empty, this is the table's revision plus 1.</summary>
     internal long FloorRevision => Volatile.Read(ref _floorRevision);
 
-    /// <summary>The total number of bytes ever written to the changelog. Compaction does not reduce it.</summary>
+    /// <summary>Compaction does not reduce this total.</summary>
     internal long TotalBytesWritten => _marks.TotalBytesWritten;
 
-    /// <summary>Loads the changelog's oldest revision and its sparse index. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     /// <exception cref="StorageCorruptionException">The changelog does not end at the applied revision.</exception>
     internal static Changelog Load(TableDatabase database, StorageEnvironment environment, long appliedRevision)
     {
@@ -43,9 +43,6 @@ internal sealed class Changelog
         return new Changelog(database, ChangelogSparseIndex.Load(database, environment, appliedRevision), first);
     }
 
-    /// <summary>
-    /// Adds a mark (an entry in the changelog's sparse index) to the batch, if enough bytes were written since the last mark.
-    /// </summary>
     internal ChangelogMark? AddMarkIfDue(TableBatch batch, long revision)
     {
         ChangelogMark? mark = batch.ChangelogBytes == 0 ? null : _marks.CreateIfDue(revision, batch.ChangelogBytes);
@@ -75,8 +72,8 @@ internal sealed class Changelog
     }
 
     /// <summary>
-    /// Creates a mark that pairs the newest revision with the current time, so that the changelog can be compacted by age. Returns null if
-    /// the changelog is empty, if that revision already has a mark, or if the last mark is less than a minute old.
+    /// Pairs the newest revision with the current time. Returns null if the changelog is empty, if that revision already has a mark, or if
+    /// the last mark is less than a minute old.
     /// </summary>
     internal ChangelogMark? CreateTimeMarkIfDue(long appliedRevision)
     {
@@ -118,10 +115,7 @@ internal sealed class Changelog
         }
     }
 
-    /// <summary>
-    /// Raises the oldest readable revision. Call this before deleting older records, so that readers report them as compacted rather than
-    /// lost.
-    /// </summary>
+    /// <summary>Call this before deleting older records, so that readers report them as compacted rather than lost.</summary>
     internal void RaiseFloor(long floor)
     {
         Volatile.Write(ref _floorRevision, floor);

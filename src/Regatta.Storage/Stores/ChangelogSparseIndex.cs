@@ -31,10 +31,8 @@ internal sealed class ChangelogSparseIndex
     private ChangelogSparseIndex(long intervalBytes, TimeProvider clock) =>
         (_intervalBytes, _clock, _loadedAt) = (intervalBytes, clock, clock.GetTimestamp());
 
-    /// <summary>The total number of bytes ever written to the changelog.</summary>
     internal long TotalBytesWritten { get; private set; }
 
-    /// <summary>The newest revision counted in <c>TotalBytesWritten</c>.</summary>
     internal long LastCountedRevision { get; private set; }
 
     internal ChangelogMark? Newest => _marks.Count == 0 ? null : _marks[^1];
@@ -45,7 +43,7 @@ internal sealed class ChangelogSparseIndex
 
     private long NowUnixMs => _clock.GetUtcNow().ToUnixTimeMilliseconds();
 
-    /// <summary>Loads the changelog's sparse index from the meta column family. The caller must keep the database open.</summary>
+    /// <summary>The caller must keep the database open.</summary>
     internal static ChangelogSparseIndex Load(TableDatabase database, StorageEnvironment environment, long appliedRevision)
     {
         var marks = new ChangelogSparseIndex(environment.Options.ChangelogMarkBytes, environment.Clock);
@@ -60,10 +58,7 @@ internal sealed class ChangelogSparseIndex
         return marks;
     }
 
-    /// <summary>
-    /// Returns a new entry for the changelog's sparse index, to be stored with the current write. Returns null if too few bytes have been
-    /// written since the previous entry.
-    /// </summary>
+    /// <summary>Returns the mark to store with the current write, or null if too few bytes were written since the last one.</summary>
     internal ChangelogMark? CreateIfDue(long revision, long addedBytes)
     {
         long bytes = TotalBytesWritten + addedBytes;

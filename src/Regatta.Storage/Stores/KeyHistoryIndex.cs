@@ -14,7 +14,6 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {
-    /// <summary>The maximum number of index entries that one call to <see cref="Sweep"/> examines.</summary>
     private const int MaxRecordsPerSweep = 50_000;
 
     /// <summary>How far the oldest readable revision must advance after one cleanup pass before the next pass is due.</summary>
@@ -22,7 +21,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
 
     private long _startRevision = long.MaxValue;
 
-    /// <summary>The key at which the current cleanup pass resumes. Null if no pass is in progress.</summary>
+    /// <summary>Null if no sweep is in progress.</summary>
     private byte[]? _sweepResumeKey;
     private long _sweptRevision;
     private long _sweepTargetRevision;

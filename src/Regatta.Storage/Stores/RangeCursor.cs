@@ -4,9 +4,7 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>
-/// Iterates over a range of a table's keys in key order. Keys and values are read in place from RocksDB's memory, not copied.
-/// </summary>
+/// <summary>Keys and values are read in place from RocksDB's memory, not copied.</summary>
 internal sealed unsafe class RangeCursor : ITableCursor
 {
     /// <summary>A scan stops filling the block cache after this many bytes, so that it does not evict what other reads need.</summary>

@@ -46,7 +46,7 @@ internal sealed class SnapshotView : TableView, ITableView
 
     internal long ReadStoredRevision() => AppliedStateStorage.Read(Database, _readOptions).Revision;
 
-    // Enter and Leave need no reference counting, because this view keeps the database open for its whole lifetime.
+    // Pinning needs no reference counting, because this view keeps the database open for its whole lifetime.
     protected override void PinDatabase() => ThrowIfReleased();
 
     protected override void UnpinDatabase() { }

@@ -11,13 +11,10 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> returnToPool) : ITableBatch
 {
-    /// <summary>The largest batch that is kept for reuse. It is small because even an idle table holds on to its batch.</summary>
+    /// <summary>Small, because even an idle table holds on to its batch.</summary>
     private const int MaxRetainedBytes = 128 << 10;
 
-    /// <summary>
-    /// How much one RocksDB range delete adds to the <c>DeletionCount</c> estimate. It is high because range deletes are used only to
-    /// remove many keys.
-    /// </summary>
+    /// <summary>High, because range deletes are used only to remove many keys.</summary>
     private const int DeletionsPerRangeDelete = 10_000;
 
     private byte[] _scratch = new byte[4096];

@@ -33,7 +33,6 @@ public sealed partial class TableStore
         return [.. _database.ListFiles().Select(static file => file.Number).Order()];
     }
 
-    /// <summary>Checks every block of one SST file.</summary>
     /// <param name="scratchPath">An unused path on the table's file system.</param>
     /// <returns>The file's size in bytes, or 0 if a compaction has replaced it.</returns>
     /// <exception cref="StorageCorruptionException">The file is damaged.</exception>

@@ -18,9 +18,7 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 public sealed partial class TableStore : ITableStore, IDisposable
 {
-    /// <summary>
-    /// The threshold for <c>HasManyDeletions</c>. Skipping this many RocksDB tombstones adds a few milliseconds to a range read.
-    /// </summary>
+    /// <summary>Skipping this many RocksDB tombstones adds a few milliseconds to a range read.</summary>
     private const int ManyDeletionsThreshold = 10_000;
 
     private readonly TableDatabase _database;
@@ -181,7 +179,6 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// <paramref name="directory"/> must be closed. Safe to repeat after a crash.
     /// </summary>
     /// <param name="index">Index of the entry that installs the snapshot.</param>
-    /// <param name="term">The term of that entry.</param>
     /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
     public static void SetAppliedIndexAndTerm(string directory, long index, long term, StorageEnvironment environment) =>
         RewriteAppliedState(directory, environment, state => state with { Index = index, Term = term });
@@ -228,7 +225,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         FlushedStateFile.Write(fullPath, newState);
     }
 
-    /// <summary>True if the store is disposed and all reads have ended. Then its directory can be deleted.</summary>
+    /// <summary>Once this is true, the directory can be deleted.</summary>
     public bool IsClosed => Closed.IsCompleted;
 
     /// <summary>
@@ -586,7 +583,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// </summary>
     public void CancelViews() => _database.CancelViews();
 
-    /// <summary>Closes the store without flushing it. Unflushed writes are lost, as they would be in a crash.</summary>
+    /// <summary>Does not flush, so unflushed writes are lost, as they would be in a crash.</summary>
     public void Dispose()
     {
         _database.Dispose();
@@ -596,7 +593,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// <summary>The oldest revision in the changelog. If the changelog is empty, this is the next revision to be written.</summary>
     internal long ChangelogFloor => _changelog.FloorRevision;
 
-    /// <summary>The total number of bytes ever written to the changelog. Only the table's writer may read this.</summary>
+    /// <summary>Only the table's writer may read this.</summary>
     internal long ChangelogBytesWritten => _changelog.TotalBytesWritten;
 
     /// <summary>

@@ -4,7 +4,6 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>Base class for point and range reads of a table's database, with or without a RocksDB snapshot.</summary>
 internal abstract class TableView(TableDatabase database) : ITableView
 {
     private int _openCursorCount;
@@ -101,7 +100,6 @@ internal abstract class TableView(TableDatabase database) : ITableView
 
     protected void ThrowIfReleased() => ObjectDisposedException.ThrowIf(_isReleased, this);
 
-    /// <summary>Keeps the database open until <see cref="UnpinDatabase"/>.</summary>
     protected abstract void PinDatabase();
 
     protected abstract void UnpinDatabase();

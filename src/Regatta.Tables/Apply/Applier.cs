@@ -17,7 +17,6 @@ namespace Regatta.Tables.Apply;
 /// </summary>
 internal sealed class Applier : IThreadPoolWorkItem
 {
-    /// <summary>The number of payload bytes that a table applies between two calls of <see cref="WaitForMemtableRoom"/>.</summary>
     private const int BytesPerThrottleCheck = 32 << 10;
 
     private readonly Lock _applyLock = new();
@@ -43,7 +42,6 @@ internal sealed class Applier : IThreadPoolWorkItem
     // When the current batch began, or 0 between batches.
     private long _batchStartedAt;
 
-    /// <param name="siteId">The id of this site, which is passed to <see cref="TableStateMachine"/>.</param>
     /// <param name="requestSnapshot">
     /// Called with an entry's index if the entry installs a snapshot that this node must fetch first. Must be cheap, and can be called
     /// repeatedly.
@@ -70,7 +68,6 @@ internal sealed class Applier : IThreadPoolWorkItem
     /// </summary>
     public Func<Task>? WaitForMemtableRoom { get; init; }
 
-    /// <summary>True while the next entry installs a snapshot that this node does not have yet.</summary>
     public bool IsAwaitingSnapshot { get; private set; }
 
     /// <summary>
@@ -83,7 +80,7 @@ internal sealed class Applier : IThreadPoolWorkItem
     public TimeSpan CurrentBatchDuration =>
         Volatile.Read(ref _batchStartedAt) is not 0 and var since ? Stopwatch.GetElapsedTime(since) : TimeSpan.Zero;
 
-    /// <summary>Schedules the applier on the thread pool. Call this whenever new entries may have been committed.</summary>
+    /// <summary>Call this whenever new entries may have been committed.</summary>
     public void Schedule()
     {
         // Prefer this thread's local queue: the committing thread is about to finish, and has the entries in its CPU cache.
@@ -117,7 +114,6 @@ internal sealed class Applier : IThreadPoolWorkItem
             _isStopped = true;
     }
 
-    /// <summary>Applies committed entries on this thread, until there are no more or the next one cannot be applied.</summary>
     public void ApplyAllCommitted()
     {
         while (TryApplyBatch())
@@ -160,8 +156,6 @@ internal sealed class Applier : IThreadPoolWorkItem
     private TableStateMachine CreateStateMachine() =>
         new(_store, _siteId) { OnTracedWrite = TracedWrites.Add, OnBatchSkipped = _groupStorage.RecordSkippedBatch };
 
-    /// <summary>Applies the next batch of committed entries.</summary>
-    /// <returns>True if a batch was applied, in which case the caller should try again.</returns>
     private bool TryApplyBatch()
     {
         lock (_applyLock)

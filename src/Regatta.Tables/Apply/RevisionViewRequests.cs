@@ -20,12 +20,11 @@ internal sealed class RevisionViewRequests(ITableStore store)
     private int _waiterCount;
     private Exception? _failure;
 
-    /// <summary>Whether any request is pending. Lock-free, because the applier checks this for every batch.</summary>
+    /// <summary>Lock-free, because the applier checks this for every batch.</summary>
     public bool HasPending => Volatile.Read(ref _waiterCount) > 0;
 
     /// <summary>
-    /// Opens a view once the table reaches the given revision. Must be called between two batches of the applier, so that the table cannot
-    /// pass the revision while the request is being queued.
+    /// Must be called between two batches of the applier, so that the table cannot pass the revision while the request is being queued.
     /// </summary>
     /// <returns>The view, which the caller disposes; or null if the table is already past the requested revision.</returns>
     public async ValueTask<ViewWithChainHash?> OpenAsync(long revision, CancellationToken cancellationToken)
@@ -82,8 +81,7 @@ internal sealed class RevisionViewRequests(ITableStore store)
     }
 
     /// <summary>
-    /// Opens a view for each request whose revision the table has reached. Call <see cref="TruncateBatchAtRequestedRevision"/> before
-    /// applying a batch of Raft entries, and this method afterwards.
+    /// Call <see cref="TruncateBatchAtRequestedRevision"/> before applying a batch of Raft entries, and this method afterwards.
     /// </summary>
     public void OpenDueViews()
     {
@@ -91,9 +89,7 @@ internal sealed class RevisionViewRequests(ITableStore store)
             CompleteWithView(waiter);
     }
 
-    /// <summary>
-    /// Fails all pending and future requests with <paramref name="failure"/>. Called when no more entries will be applied.
-    /// </summary>
+    /// <summary>Fails all pending and future requests with <paramref name="failure"/>.</summary>
     public void Fail(Exception failure)
     {
         TaskCompletionSource<ViewWithChainHash?>[] waiters;

@@ -11,7 +11,6 @@ internal static class DiskReservePolicy
     /// </summary>
     public const long LargeTableBytes = 16 << 20;
 
-    /// <summary>Returns the worst level at which a table of the given size accepts a command.</summary>
     public static DiskLevel GetWorstAllowedLevel(TableCommand command, long tableBytes) => command switch
     {
         // These are tiny. Deleting or replacing a table needs them, and so does a handover to a site with more space.

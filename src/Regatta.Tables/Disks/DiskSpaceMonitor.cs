@@ -1,6 +1,6 @@
 namespace Regatta.Tables.Disks;
 
-/// <summary>Measures the free space on this node's disk and classifies it as normal, low or full. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 /// <remarks>
 /// Space is measured on a timer, not on every write, so the distance between the "low" and "full" thresholds must exceed what a node writes
 /// between two measurements.
@@ -9,7 +9,6 @@ namespace Regatta.Tables.Disks;
 /// The threshold of free bytes: the level is <see cref="DiskLevel.Low"/> below it, and <see cref="DiskLevel.Full"/> below a quarter of it.
 /// 0: always <see cref="DiskLevel.Normal"/>.
 /// </param>
-/// <param name="getFreeBytes">Returns the number of free bytes.</param>
 internal sealed class DiskSpaceMonitor(long lowWaterBytes, Func<long> getFreeBytes)
 {
     // Covers the metadata files of a flush, and the compaction of a small table that may follow it.
@@ -33,7 +32,6 @@ internal sealed class DiskSpaceMonitor(long lowWaterBytes, Func<long> getFreeByt
     /// <summary>Whether a write that can wait, such as a flush, fits on the disk now. Always true above the low-water mark.</summary>
     public bool HasSpaceFor(long bytes) => lowWaterBytes == 0 || getFreeBytes() >= Math.Min(lowWaterBytes, bytes + FlushMarginBytes);
 
-    /// <summary>Measures the free disk space, and sets <c>Level</c> to normal, low or full.</summary>
     /// <returns>True if the level has changed.</returns>
     public bool RefreshLevel()
     {
@@ -47,10 +45,7 @@ internal sealed class DiskSpaceMonitor(long lowWaterBytes, Func<long> getFreeByt
         return hasChanged;
     }
 
-    /// <summary>
-    /// Returns whether free space is below the threshold for a level (low or full). To avoid flapping, a disk that has reached that level
-    /// stays there until free space is 10 % above the threshold.
-    /// </summary>
+    /// <summary>To avoid flapping, a disk that has reached a level stays there until free space is 10 % above the threshold.</summary>
     private bool IsBelow(long freeBytes, long threshold, DiskLevel level) =>
         freeBytes < threshold || (_level >= level && freeBytes < threshold + (threshold / 10));
 }

@@ -12,7 +12,7 @@ internal sealed class LowDiskElectionDelay(SiteDiskTracker disks, GroupOptions o
     private long? _delayStartedAt;
     private long _lastCheckedAt;
 
-    /// <summary>Whether this node should postpone its election. Called each time the node is about to become a candidate.</summary>
+    /// <summary>Called each time the node is about to become a candidate.</summary>
     public bool ShouldDefer()
     {
         if (!disks.ShouldYieldLeadership)

@@ -1,6 +1,5 @@
 namespace Regatta.Tables.Disks;
 
-/// <summary>How scarce a node's free disk space is. Determines which writes the node accepts.</summary>
 public enum DiskLevel : byte
 {
     /// <summary>All writes are accepted.</summary>
@@ -16,6 +15,5 @@ public enum DiskLevel : byte
     Full = 2,
 }
 
-/// <summary>The free disk space of one node of the site.</summary>
 /// <param name="FreeBytes">The free bytes on the file system that holds the node's data directory.</param>
 public readonly record struct NodeDiskStatus(long NodeId, DiskLevel Level, long FreeBytes);

@@ -11,7 +11,7 @@ namespace Regatta.Tables.Disks;
 /// </summary>
 internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor localDisk, TimeProvider time)
 {
-    /// <summary>How long another node's disk report stays valid. Long enough to outlast a brief disconnection.</summary>
+    /// <summary>Long enough to outlast a brief disconnection.</summary>
     private static readonly TimeSpan ReportTtl = TimeSpan.FromSeconds(10);
 
     private static readonly TimeSpan ExchangeTimeout = TimeSpan.FromSeconds(1);
@@ -22,7 +22,7 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
     /// <summary>The disk status of this node and of every node that has reported recently, sorted by node id.</summary>
     public NodeDiskStatus[] Nodes => [.. members.Ids.Select(Find).OfType<NodeDiskStatus>()];
 
-    /// <summary>The candidates for a leadership transfer: the other connected nodes, with those short of disk space last.</summary>
+    /// <summary>The other connected nodes, with those short of disk space last.</summary>
     public long[] LeaderTransferCandidates => [.. members.Ids.Where(IsConnected).OrderBy(id => Find(id)?.Level ?? DiskLevel.Normal)];
 
     public long[] PeersWithSpace => [.. members.Ids.Where(id => IsConnected(id) && Find(id) is { Level: DiskLevel.Normal })];
@@ -30,7 +30,7 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
     /// <summary>Whether this node should let another node lead, because it is low on disk space and a connected node is not.</summary>
     public bool ShouldYieldLeadership => localDisk.Level != DiskLevel.Normal && PeersWithSpace.Length > 0;
 
-    /// <summary>Whether any node is known to be low on disk space. Cheap enough for every write.</summary>
+    /// <summary>Cheap enough for every write.</summary>
     public bool IsAnyLow => localDisk.Level != DiskLevel.Normal || _isAnyPeerLow;
 
     /// <summary>The bytes that are free on each node of some majority. A node that has not reported is assumed to have enough.</summary>
@@ -43,7 +43,6 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
     public bool CanPeersCommit =>
         members.Ids.Count(id => IsConnected(id) && Find(id) is not { Level: DiskLevel.Full }) > members.Ids.Length / 2;
 
-    /// <summary>Returns an error message if a command must be refused for lack of disk space, otherwise null.</summary>
     /// <param name="maxLevel">
     /// The worst level at which the command is accepted. See <see cref="GroupSpec.GetWorstAllowedDiskLevel"/>.
     /// </param>
@@ -58,9 +57,7 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
         return $"Disk space is short: {shortage}; nothing was written. {advice}; writes resume by themselves when there is enough space.";
     }
 
-    /// <summary>
-    /// Describes the nodes whose lack of disk space blocks writes, for use in an error message. Returns null if writes are accepted.
-    /// </summary>
+    /// <summary>Returns part of an error message, or null if writes are accepted.</summary>
     /// <param name="usesReserve">True to check for a command that is still accepted when space is low, such as a delete.</param>
     public string? DescribeShortage(bool usesReserve)
     {
@@ -78,7 +75,7 @@ internal sealed class SiteDiskTracker(SiteMembers members, DiskSpaceMonitor loca
         return $"{nodes} {(lowDisks.Length == 1 ? "is" : "are")} below {thresholdName} ({threshold >> 20} MiB)";
     }
 
-    /// <summary>Exchanges disk reports with all connected nodes. Takes at most a second per node; never throws.</summary>
+    /// <summary>Takes at most a second per node; never throws.</summary>
     public Task ExchangeReportsAsync() =>
         Task.WhenAll(members.Ids.Where(IsConnected).Select(id => ExchangeReportsAsync(members.GetPeer(id)!)));
 

@@ -8,11 +8,7 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>
-/// Handles the RPCs of other nodes for one Raft group: forwarded writes, ReadIndex, leadership transfer, history comparison and Raft's own
-/// messages. Thread-safe.
-/// </summary>
-/// <param name="propose">Proposes a write if this node is the group's leader.</param>
+/// <summary>Thread-safe.</summary>
 /// <param name="confirmLeadership">
 /// Confirms that this node is still the leader (ReadIndex); never forwards the request to another node.
 /// </param>
@@ -48,9 +44,7 @@ internal sealed class GroupRpcHandler(
         }
     }
 
-    /// <summary>
-    /// Handles a follower's ReadIndex request. Confirms that this node is still the leader, then replies with its applied index and term.
-    /// </summary>
+    /// <summary>Replies with the applied index and the term.</summary>
     private async ValueTask<byte[]> ReadIndexAsync(CancellationToken cancellationToken)
     {
         long term = log.Term;

@@ -4,7 +4,7 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>The Raft groups of this node, indexed by group id. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 internal sealed class GroupSet
 {
     private readonly ConcurrentDictionary<long, GroupSlot> _slots = new();
@@ -17,15 +17,11 @@ internal sealed class GroupSet
 
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);
 
-    /// <summary>Returns the <c>GroupSlot</c> of a running Raft group.</summary>
     /// <exception cref="TableClosedException">The group is not running on this node.</exception>
     public GroupSlot GetRunningSlot(long groupId) =>
         _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunningError(groupId);
 
-    /// <summary>
-    /// Acquires the lock that serializes starting and stopping a group. Returns the group's <c>GroupSlot</c>, which is created if
-    /// necessary. The caller must release <c>GroupSlot.LifecycleLock</c>.
-    /// </summary>
+    /// <summary>Creates the slot if necessary. The caller must release its <c>LifecycleLock</c>.</summary>
     public async Task<GroupSlot> LockAsync(long groupId, CancellationToken cancellationToken)
     {
         while (true)
@@ -38,7 +34,7 @@ internal sealed class GroupSet
         }
     }
 
-    /// <summary>Removes a deleted group from the set. The caller must hold the group's lock (see <c>LockAsync</c>).</summary>
+    /// <summary>The caller must hold the group's lock (see <c>LockAsync</c>).</summary>
     public void Remove(long groupId) => _slots.TryRemove(groupId, out _);
 
     public static TableClosedException NotRunningError(long groupId) => new($"Group {groupId} does not run on this node.");

@@ -5,8 +5,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// Holds one Raft group's running instance, storage and locks. The slot stays the same when the group is restarted. <c>LifecycleLock</c>
-/// serializes starting, restarting, stopping and deleting the group.
+/// The slot stays the same when the group is restarted. <c>LifecycleLock</c> serializes starting, restarting, stopping and deleting the
+/// group.
 /// </summary>
 internal sealed class GroupSlot
 {
@@ -22,7 +22,7 @@ internal sealed class GroupSlot
 
     public GroupSpec? Spec { get; set; }
 
-    /// <summary>The table's storage. It stays open while the group is restarted.</summary>
+    /// <summary>Stays open while the group is restarted.</summary>
     public RocksGroupStorage? State { get; set; }
 
     /// <summary>The damage that kept the table from being opened, or null.</summary>

@@ -6,8 +6,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// Transfers a Raft group's leadership. The leader stops proposing, waits for its pending entries, and asks the target node to start an
-/// election at once. Queued writes then go to the new leader.
+/// The leader stops proposing, waits for its pending entries, and asks the target node to start an election at once. Queued writes then go
+/// to the new leader.
 /// </summary>
 /// <remarks>
 /// The other nodes vote in this election even though their leader is alive. If the target's log is incomplete, it gets no votes and the
@@ -43,7 +43,6 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         return null;
     }
 
-    /// <summary>Transfers the leadership from this node.</summary>
     /// <returns>
     /// Null if the target node is now the leader; otherwise the reason for the failure. After a failure, this node may still be the leader,
     /// or the group may have none.

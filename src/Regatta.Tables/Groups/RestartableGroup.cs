@@ -82,10 +82,7 @@ internal sealed class RestartableGroup(TableGroup group) : ITableGroup
 
     public ValueTask DisposeAsync() => _current.DisposeAsync();
 
-    /// <summary>
-    /// Stops the running instance of the group, and calls <paramref name="startGroup"/> to start a new one on the same storage. Calls must
-    /// not overlap.
-    /// </summary>
+    /// <summary>Calls must not overlap. The new instance uses the same storage.</summary>
     /// <param name="onFailure">Called if the restart fails, before the waiting requests learn of the failure.</param>
     public async Task RestartAsync(Func<Task<TableGroup>> startGroup, Action<Exception> onFailure)
     {
@@ -128,7 +125,6 @@ internal sealed class RestartableGroup(TableGroup group) : ITableGroup
         }
     }
 
-    /// <summary>Waits for any restart in progress, then returns whether a new instance of the group has replaced <c>instance</c>.</summary>
     private async ValueTask<bool> WaitForReplacementAsync(TableGroup instance, CancellationToken cancellationToken)
     {
         if (_pendingRestart is { } restart)

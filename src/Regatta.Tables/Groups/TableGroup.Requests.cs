@@ -39,10 +39,7 @@ internal sealed partial class TableGroup
         : new ValueTask<ProposalOutcome>(
             ProposalOutcome.Failed(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written."));
 
-    /// <summary>
-    /// Proposes a command locally or forwards it to the leader. Retries after a leader change if the command is known to have had no
-    /// effect.
-    /// </summary>
+    /// <summary>Retries after a leader change if the command is known to have had no effect.</summary>
     private async ValueTask<ProposalOutcome> ProposeOrForwardAsync(TableCommand command, CancellationToken cancellationToken)
     {
         long startedAt = _context.Time.GetTimestamp();
@@ -83,9 +80,6 @@ internal sealed partial class TableGroup
         return _fault is { } fault ? ProposalOutcome.Failed(GroupFailure.NoLeader, fault) : null;
     }
 
-    /// <summary>
-    /// Waits until this node can serve a linearizable read. A leader confirms its leadership; a follower asks the leader for a read index.
-    /// </summary>
     private async Task<BarrierOutcome> WaitForReadIndexAsync()
     {
         if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)

@@ -7,7 +7,7 @@ namespace Regatta.Tables.Groups;
 
 internal sealed partial class TableGroup
 {
-    /// <summary>How long a stop waits for running reads. Long enough to finish a checkpoint or a key count on a slow disk.</summary>
+    /// <summary>Long enough to finish a checkpoint or a key count on a slow disk.</summary>
     private static readonly TimeSpan ReaderDrainTimeout = TimeSpan.FromSeconds(30);
 
     /// <summary>
@@ -33,8 +33,8 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>
-    /// Stops the group. Rejects writes that are still queued, and waits for those already proposed. The table's storage stays open, so a
-    /// new instance of the group can reuse it.
+    /// Rejects writes that are still queued, and waits for those already proposed. The table's storage stays open, so a new instance of the
+    /// group can reuse it.
     /// </summary>
     /// <returns>False if the group was already stopped.</returns>
     public async ValueTask<bool> StopAsync()
@@ -64,7 +64,7 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>Waits until all pending Raft log writes are synced. A follower can still have such writes when it stops.</summary>
+    /// <summary>A follower can still have pending log writes when it stops.</summary>
     /// <remarks>
     /// Without this wait, the writes could reach the disk after the group has restarted and appended newer entries. The next start would
     /// then mistake the stale entries for valid ones.
@@ -108,7 +108,7 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>Waits until the proposed entries are applied. Gives up after a timeout, because the disk may hang.</summary>
+    /// <summary>Gives up after a timeout, because the disk may hang.</summary>
     private async Task DrainProposalsAsync()
     {
         try

@@ -11,10 +11,6 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>
-/// A running instance of one table's Raft group on this node. Connects the write batcher, consensus, log, applier and storage, and starts
-/// and stops them together.
-/// </summary>
 internal sealed partial class TableGroup : ITableGroup
 {
     private readonly GroupSpec _spec;
@@ -145,9 +141,7 @@ internal sealed partial class TableGroup : ITableGroup
     /// Opens the group's log, checks that it matches the table's storage, and starts the group. Takes ownership of the storage, even if the
     /// start fails.
     /// </summary>
-    /// <param name="isVerified">
-    /// Whether this node's copy is already known to match a Raft leader's history. See <see cref="HistoryCheck"/>.
-    /// </param>
+    /// <param name="isVerified">Whether this node's copy is already known to match a Raft leader's history.</param>
     /// <param name="initialMembers">
     /// The initial members of a new group. Null to use the members recorded in the log, or else the site's original nodes.
     /// </param>
@@ -215,23 +209,18 @@ internal sealed partial class TableGroup : ITableGroup
     /// <inheritdoc cref="HistoryCheck.StartCheckIfDue"/>
     public bool CheckDivergenceIfDue(long now) => _historyCheck.StartCheckIfDue(now);
 
-    /// <summary>
-    /// Whether the next entry to apply installs a snapshot that this node does not have yet. Periodic maintenance retries the entry.
-    /// </summary>
+    /// <summary>While this is true, periodic maintenance retries the entry that installs the snapshot.</summary>
     public bool IsAwaitingSnapshot => _applier.IsAwaitingSnapshot;
 
     /// <inheritdoc cref="HistoryCheck.HasDivergedFrom"/>
     public bool HasDivergedFrom(long leader) => _historyCheck.HasDivergedFrom(leader);
 
-    /// <summary>
-    /// Resumes applying the log. Call it after fetching a snapshot, because the next entry may be waiting to install that snapshot.
-    /// </summary>
+    /// <summary>Call it after fetching a snapshot, because the next entry may be waiting to install it.</summary>
     public void ResumeApplying() => _applier.Schedule();
 
     /// <inheritdoc cref="Applier.IsSuspended"/>
     public void SuspendApplying(bool isSuspended) => _applier.IsSuspended = isSuspended;
 
-    /// <summary>Runs periodic maintenance: flushes the table and compacts its log if needed, and checks the group's health.</summary>
     /// <remarks>A single node flushes a new epoch at once, because its repairs need files that prove that another site leads.</remarks>
     public Task MaintainAsync() => MaintainAsync(flush: _context.Members.IsSingleNode ? _flusher.HasUnflushedEpoch : _spec.FlushesEagerly);
 
@@ -250,7 +239,6 @@ internal sealed partial class TableGroup : ITableGroup
         }
     }
 
-    /// <summary>Flushes the table now to free memory, then compacts its log.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);
 
     /// <inheritdoc cref="GroupFlusher.RecordSnapshotRequest"/>
@@ -341,9 +329,7 @@ internal sealed partial class TableGroup : ITableGroup
         }
     }
 
-    /// <summary>
-    /// Checks whether the Raft instance has failed. If so, records the fault and fails pending writes, which would otherwise wait forever.
-    /// </summary>
+    /// <summary>After a failure, this also fails the pending writes, which would otherwise wait forever.</summary>
     private void CheckConsensusHealth()
     {
         if (_fault is not null || _consensus.FindFault() is not { } error)

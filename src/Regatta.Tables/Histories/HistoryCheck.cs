@@ -66,7 +66,6 @@ internal sealed partial class HistoryCheck(
         return true;
     }
 
-    /// <summary>Completes once this node's applied state is confirmed to match the current leader's history.</summary>
     /// <exception cref="OperationCanceledException">The call was cancelled before the state was confirmed.</exception>
     public async ValueTask WaitForLeaderMatchAsync(CancellationToken cancellationToken)
     {
@@ -225,11 +224,7 @@ internal sealed partial class HistoryCheck(
             + "was restored on some node. This node does not serve the table until it has fetched the leader's state")]
     private partial void LogDifferent(string table, long group, long leader);
 
-    /// <summary>
-    /// The result of comparing this node's copy of the table with the Raft leader's history. It is valid only while the leader, the
-    /// connection and the term stay the same.
-    /// </summary>
-    /// <param name="Leader">The leader's node id.</param>
+    /// <summary>Valid only while the leader, the connection and the term stay the same.</summary>
     /// <param name="Connection">The connection to the leader at the time; null if this node was the leader.</param>
     /// <param name="Index">This node's applied index at the time.</param>
     /// <param name="InitialLastIndex">

@@ -4,10 +4,7 @@ using Regatta.RaftLog.Engines;
 
 namespace Regatta.Tables.Histories;
 
-/// <summary>
-/// A position in a table's history that one node sends to another to detect divergence: applied index, revision and chain hash (the hash of
-/// all changes up to that revision).
-/// </summary>
+/// <summary>A position in a table's history that one node sends to another to detect divergence.</summary>
 /// <param name="Term">
 /// The sender's Raft term, in which the receiver must be the leader. If 0, any node can answer, and it compares only the hash.
 /// </param>
@@ -49,10 +46,7 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
     };
 }
 
-/// <summary>
-/// A node's answer in a divergence check: whether the sender's revision and hash (a <see cref="HistoryPoint"/>) match its own history of
-/// the table. The numeric values are part of the wire format and must not change.
-/// </summary>
+/// <summary>The numeric values are part of the wire format and must not change.</summary>
 internal enum HistoryVerdict : byte
 {
     /// <summary>

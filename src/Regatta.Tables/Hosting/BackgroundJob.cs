@@ -27,9 +27,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         _timer = time.CreateTimer(_ => _ = RunAsync(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
-    /// <summary>
-    /// Schedules the job. If it is running now, it will run once more. The call is cheap if the job is already scheduled.
-    /// </summary>
+    /// <summary>If the job is running now, it will run once more. Cheap if it is already scheduled.</summary>
     public void Schedule()
     {
         if (_isScheduled)
@@ -42,7 +40,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         }
     }
 
-    /// <summary>Stops the job permanently. Cancels any run in progress and waits for it to end.</summary>
+    /// <summary>Cancels any run in progress and waits for it to end.</summary>
     public async ValueTask DisposeAsync()
     {
         Task currentRun;

@@ -12,8 +12,8 @@ namespace Regatta.Tables.Hosting;
 internal static partial class CopiedDirectoryStartup
 {
     /// <summary>
-    /// Decides whether to keep or discard a data directory that is a copy, such as a restored backup. This can wait indefinitely for the
-    /// other nodes to say whether they have all the data. Call it before opening any database in the directory.
+    /// This can wait indefinitely for the other nodes to say whether they have all the data. Call it before opening any database in the
+    /// directory.
     /// </summary>
     public static async Task KeepOrDiscardAsync(
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)

@@ -28,7 +28,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private readonly Action _runCompactionGuard;
     private Task? _compactionGuardTask;
 
-    /// <summary>The Raft log's write count when we last asked the log to free disk space. We ask again only after further writes.</summary>
+    /// <summary>The log is asked to release space again only after further writes.</summary>
     private long _logSyncCountAtLastRelease;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>
@@ -48,10 +48,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 
     public void OnWrite() => _measureJob.Schedule();
 
-    /// <summary>
-    /// Measures free space and reports it to the other nodes. Call this every second even without writes, because other processes can fill
-    /// the disk.
-    /// </summary>
+    /// <summary>Call this every second even without writes, because other processes can fill the disk.</summary>
     public Task ReportToPeersAsync()
     {
         MeasureIsLow();
@@ -121,7 +118,6 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
         while (!_stopping.Wait((int)Math.Clamp(disk.FreeBytes >> 20, 50, 1000)));
     }
 
-    /// <summary>Frees unused space in the Raft log if disk space is low and the log has changed since the last attempt.</summary>
     /// <returns>True while disk space is low.</returns>
     private bool ReleaseLogSpace(GroupSet groups)
     {

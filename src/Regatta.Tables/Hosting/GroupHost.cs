@@ -16,10 +16,6 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>
-/// Runs all Raft groups of one node over one shared log store and storage environment. Creates and owns the components for their lifecycle,
-/// maintenance, snapshots and membership.
-/// </summary>
 public sealed class GroupHost : IGroupHost
 {
     /// <summary>
@@ -114,7 +110,7 @@ public sealed class GroupHost : IGroupHost
 
     public IReadOnlyList<ReplacedCopy> ReplacedCopies => ReplacedHistory.ListAll(_directory);
 
-    /// <summary>The dependencies that all groups share. Exposed so that tests can simulate a crash of the node.</summary>
+    /// <summary>Exposed so that tests can simulate a crash of the node.</summary>
     internal GroupContext Context { get; }
 
     internal GroupSet Groups { get; } = new();

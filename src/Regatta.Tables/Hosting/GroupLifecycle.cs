@@ -16,16 +16,13 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>
-/// Starts, restarts, stops and deletes the Raft groups of a node. Can also quarantine a group: move its data to a separate directory
-/// instead of deleting it. Thread-safe.
-/// </summary>
+/// <summary>Thread-safe.</summary>
 /// <param name="network">The connections to the other nodes; null in a single-node site.</param>
 internal sealed partial class GroupLifecycle(
     NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext context, GroupSet groups,
     SiteMembership membership, SiteNetwork? network, CancellationToken stopping)
 {
-    /// <summary>The maximum number of groups that are stopped in parallel. Stopping a group can involve a flush.</summary>
+    /// <summary>Limited, because stopping a group can involve a flush.</summary>
     private const int StopParallelism = 8;
 
     private static readonly TimeSpan LeaderTransferTimeout = TimeSpan.FromSeconds(3);
@@ -226,7 +223,7 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    /// <summary>Restarts a group whose Raft instance has failed. The table's data is intact and is reused.</summary>
+    /// <summary>The table's data is intact and is reused.</summary>
     public async Task RestartBrokenAsync(GroupSlot slot)
     {
         try
@@ -241,10 +238,7 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    /// <summary>
-    /// Transfers the leadership of all groups that this node leads, in parallel and within a time limit, so that slow nodes cannot delay a
-    /// stop.
-    /// </summary>
+    /// <summary>Runs in parallel and within a time limit, so that slow nodes cannot delay a stop.</summary>
     public async Task TransferLeadershipAsync()
     {
         if (context.Members.IsSingleNode || context.FailStop.Cause is not null)
@@ -308,9 +302,7 @@ internal sealed partial class GroupLifecycle(
             .ConfigureAwait(false);
     }
 
-    /// <summary>
-    /// Returns the id of the database directory that the table currently uses, or null if the Raft log has no record of the group.
-    /// </summary>
+    /// <summary>Returns null if the Raft log has no record of the group.</summary>
     private UInt128? ReadCurrentCopyId(long groupId) => context.Log.ReadHardState(groupId)?.TableCopyId;
 
     private void DeleteFiles(long groupId)

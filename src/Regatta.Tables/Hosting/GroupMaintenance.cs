@@ -13,8 +13,7 @@ namespace Regatta.Tables.Hosting;
 internal sealed class GroupMaintenance : IAsyncDisposable
 {
     /// <summary>
-    /// How long a group keeps getting frequent maintenance after a write. It must be long enough for RocksDB to compact, and for the
-    /// changelog to timestamp the new revision, which can take up to a minute.
+    /// Must be long enough for RocksDB to compact, and for the changelog to timestamp the new revision, which can take up to a minute.
     /// </summary>
     private static readonly TimeSpan DirtyTtl = TimeSpan.FromSeconds(62);
 
@@ -48,7 +47,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
             new BackgroundJob(options.Groups.HeartbeatInterval, _ => Task.FromResult(StartDueDivergenceChecks()), context.Time, logger);
     }
 
-    /// <summary>Marks a group as recently active and schedules its maintenance. Cheap enough to call on every commit.</summary>
+    /// <summary>Cheap enough to call on every commit.</summary>
     public void MarkDirty(long groupId)
     {
         _dirtyUntil[groupId] = _context.Time.GetTimestamp() + (long)(DirtyTtl.TotalSeconds * _context.Time.TimestampFrequency);
@@ -78,7 +77,6 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         _maintenanceJob.Schedule();
     }
 
-    /// <summary>Runs a group's maintenance now, and restarts the group if its Raft instance has failed.</summary>
     public async Task MaintainAsync(long groupId)
     {
         if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is not { } group)
@@ -123,7 +121,6 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         return !_dirtyUntil.IsEmpty;
     }
 
-    /// <summary>Starts the divergence checks that are due, which compare this node's copy of a table with the Raft leader's.</summary>
     /// <returns>True if any group still needs a check.</returns>
     private bool StartDueDivergenceChecks()
     {

@@ -82,9 +82,7 @@ internal sealed class GroupPurges(
 
     private TableStore? FindStore(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.State?.Current : null;
 
-    /// <summary>
-    /// Whether the disk has room for a second copy of the database. A compaction that filled the disk would stop the node.
-    /// </summary>
+    /// <summary>A rewrite needs room for a second copy. A compaction that filled the disk would stop the node.</summary>
     private bool HasSpaceToRewrite(string database) => FreeSpace.BytesAvailable(directory.Root) - context.Disk.MinFreeBytes
         > new DirectoryInfo(database).EnumerateFiles().Sum(static file => file.Exists ? file.Length : 0);
 
@@ -102,7 +100,7 @@ internal sealed class GroupPurges(
         return null;
     }
 
-    /// <summary>Deletes the files left by interrupted snapshot fetches. Returns false if a fetch is still running.</summary>
+    /// <summary>Returns false if a fetch is still running.</summary>
     private async Task<bool> TryDeleteDownloadsAsync(long groupId, GroupSlot slot) =>
         await TryDeleteDownloadAsync(groupId, slot.SnapshotStagingLock, SnapshotDownloadPaths.ForStaging(directory, groupId))
             .ConfigureAwait(false)

@@ -5,10 +5,6 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>
-/// Routes incoming requests from other nodes to the component of this node that handles them: a Raft group, <c>SiteMembership</c> or
-/// <c>SnapshotStaging</c>.
-/// </summary>
 internal sealed class GroupRequestRouter(GroupContext context, GroupSet groups, SiteMembership membership, SnapshotStaging staging)
     : IGroupRequestTarget
 {

@@ -9,9 +9,6 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>
-/// Manages the Raft groups of one node, one per table: starts, stops and deletes them, and reports failures that must stop the node.
-/// </summary>
 public interface IGroupHost : IAsyncDisposable
 {
     /// <summary>
@@ -71,9 +68,7 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     IReadOnlyList<ReplacedCopy> ReplacedCopies { get; }
 
-    /// <summary>
-    /// Opens an old copy of a table that was replaced because its history had diverged. Dispose the result when you have finished reading.
-    /// </summary>
+    /// <summary>Dispose the result when you have finished reading.</summary>
     /// <exception cref="StorageException">The copy is damaged, or already open.</exception>
     IDisposable OpenReplacedCopy(ReplacedCopy replaced, out ITableReader table);
 

@@ -11,10 +11,7 @@ public interface IGroupPurges
     /// </summary>
     IEnumerable<string> QuarantinePaths { get; }
 
-    /// <summary>
-    /// Returns the revision up to which a running group's history has been purged, or null if it has not been purged. Installing a snapshot
-    /// resets this to null.
-    /// </summary>
+    /// <summary>Returns null if the running group has not been purged. Installing a snapshot resets this to null.</summary>
     long? GetPurgedRevision(long groupId);
 
     bool IsPurged(long groupId);

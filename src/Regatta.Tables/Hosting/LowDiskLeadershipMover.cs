@@ -3,21 +3,20 @@ using Regatta.Tables.Groups;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Transfers the Raft leaderships of a node that is low on disk space to nodes with more space. Runs must not overlap.</summary>
+/// <summary>Runs must not overlap.</summary>
 internal sealed class LowDiskLeadershipMover(SiteDiskTracker disks, GroupSet groups, TimeProvider time)
 {
-    /// <summary>The maximum number of concurrent leadership transfers. Writes to a group wait during its transfer.</summary>
+    /// <summary>Limited, because writes to a group wait during its transfer.</summary>
     private const int MaxConcurrentTransfers = 8;
 
     /// <summary>
-    /// The minimum time between two leadership transfers of the same group. This prevents constant retries when transfers fail, or when the
-    /// leadership keeps returning because only this node can reach the leader site.
+    /// Applies per group. It prevents constant retries when transfers fail, or when the leadership keeps returning because only this node
+    /// can reach the leader site.
     /// </summary>
     private static readonly TimeSpan MinTransferInterval = TimeSpan.FromSeconds(20);
 
     private readonly Dictionary<long, long> _lastTransferAtByGroup = [];
 
-    /// <summary>If this node is low on disk space, tries to hand the groups that it leads to nodes with more space.</summary>
     /// <returns>False if this node does not need to step down as leader.</returns>
     public async Task<bool> RunAsync(CancellationToken cancellationToken)
     {

@@ -12,15 +12,12 @@ namespace Regatta.Tables.Hosting;
 /// </remarks>
 internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet groups)
 {
-    /// <summary>
-    /// The smallest memtable size worth flushing. A smaller flush frees almost nothing, because an active table always needs some buffer
-    /// memory.
-    /// </summary>
+    /// <summary>A smaller flush frees almost nothing, because an active table always needs some buffer memory.</summary>
     private const long MinFlushBytes = 128 << 10;
 
     /// <summary>
-    /// The longest time that <c>ThrottleAsync</c> delays the applying of log entries. An unlimited wait could deadlock: the flush may be
-    /// waiting for a group to stop, while that group is waiting for its entries to be applied.
+    /// An unlimited wait could deadlock: the flush may be waiting for a group to stop, while that group is waiting for its entries to be
+    /// applied.
     /// </summary>
     private static readonly TimeSpan MaxThrottleDelay = TimeSpan.FromSeconds(1);
 

@@ -76,7 +76,6 @@ public sealed class OfflineGroups : IDisposable
         _log.ReadHardState(groupId) is { } hardState
         && DivergenceMarker.ExistsIn(_directory.GetTableCopies(groupId).PathOf(hardState.TableCopyId));
 
-    /// <summary>Opens the group's table, runs the given read, and closes the table again.</summary>
     /// <exception cref="StorageException">The table is damaged.</exception>
     public T Read<T>(GroupSpec spec, Func<TableStore, T> read)
     {
@@ -87,7 +86,7 @@ public sealed class OfflineGroups : IDisposable
         return read(store);
     }
 
-    /// <summary>Creates a checkpoint of the group's table in the scratch directory, and hashes all its files to build a manifest.</summary>
+    /// <summary>The checkpoint is created in the scratch directory.</summary>
     /// <exception cref="StorageException">The table is damaged.</exception>
     public (string Directory, SnapshotManifest Manifest) Checkpoint(GroupSpec spec, CancellationToken cancellationToken) =>
         Read(spec, store =>
@@ -127,7 +126,6 @@ public sealed class OfflineGroups : IDisposable
         _failStop.Dispose();
     }
 
-    /// <summary>Applies all remaining entries of the group's log to its table.</summary>
     /// <returns>False if an entry could not be applied because it installs a snapshot that is missing from this node.</returns>
     private async Task<bool> ApplyAllAsync(GroupSpec spec, RocksGroupStorage state)
     {

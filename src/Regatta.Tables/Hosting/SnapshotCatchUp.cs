@@ -23,7 +23,7 @@ internal sealed partial class SnapshotCatchUp(
     private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotCatchUp>();
     private readonly ConcurrentDictionary<long, Task> _tasksByGroup = new();
 
-    /// <summary>Waits for the snapshot fetches in progress to end. No new fetch starts once the node is shutting down.</summary>
+    /// <summary>No new fetch starts once the node is shutting down.</summary>
     public Task DrainAsync() => Task.WhenAll(_tasksByGroup.Values);
 
     public bool IsRunning(long groupId) => _tasksByGroup.ContainsKey(groupId);
@@ -73,8 +73,8 @@ internal sealed partial class SnapshotCatchUp(
                     _ =>
                     {
                         SnapshotInstall.Run(slot.State!, context.Log, snapshot, replaced: null);
-                        // Return true if the snapshot came from the leader, so that RestartAsync knows that the data matches the leader's.
-                        // If LeaderNodeId is 0, the snapshot could have come from any node.
+                        // The data is known to match the leader's only if it came from the leader. With LeaderNodeId 0, any node may have
+                        // sent it.
                         return request.LeaderNodeId != 0;
                     }).ConfigureAwait(false);
                 LogCaughtUp(request.GroupId, snapshot.Applied.Index, request.LeaderNodeId);
@@ -103,7 +103,6 @@ internal sealed partial class SnapshotCatchUp(
         }
     }
 
-    /// <summary>Chooses the minimum index of the snapshot that will replace this node's diverged copy of a table.</summary>
     /// <remarks>
     /// The snapshot should contain all entries that this node has acknowledged, because they might be committed. But a snapshot holds only
     /// committed entries, and the leader might be unable to commit these without this node. To avoid waiting forever, we accept any

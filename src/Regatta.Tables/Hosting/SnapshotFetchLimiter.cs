@@ -6,9 +6,7 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>
-/// Limits how many snapshots this node fetches concurrently, from its own site and from other sites together. Thread-safe.
-/// </summary>
+/// <summary>The limit covers fetches from this site and from other sites together. Thread-safe.</summary>
 internal sealed class SnapshotFetchLimiter(GroupContext context, int maxConcurrency) : IDisposable
 {
     private readonly SemaphoreSlim _permits = new(maxConcurrency);
@@ -35,7 +33,6 @@ internal sealed class SnapshotFetchLimiter(GroupContext context, int maxConcurre
         }
     }
 
-    /// <summary>Runs the given fetch. Waits first if the maximum number of fetches are already running.</summary>
     public async Task<T> RunAsync<T>(long groupId, Func<Task<T>> fetch, CancellationToken cancellationToken)
     {
         // The catalogue is small and all tables depend on it, so it never waits for them.
@@ -52,9 +49,7 @@ internal sealed class SnapshotFetchLimiter(GroupContext context, int maxConcurre
         }
     }
 
-    /// <summary>
-    /// Stops the node if a fetch failed on an fsync. Retrying is unsafe, because a second fsync can succeed even though data was lost.
-    /// </summary>
+    /// <summary>Retrying is unsafe, because a second fsync can succeed even though data was lost.</summary>
     public void StopNodeOnSyncFailure(Exception cause)
     {
         if (cause is SyncFailedException)

@@ -33,7 +33,7 @@ internal sealed partial class SnapshotStaging(
 
     public bool IsFetching(long groupId) => _tasksByGroup.ContainsKey(groupId);
 
-    /// <summary>Waits for the background snapshot fetches to end. No new fetch starts once the node is shutting down.</summary>
+    /// <summary>No new fetch starts once the node is shutting down.</summary>
     public Task DrainAsync() => Task.WhenAll(_tasksByGroup.Values);
 
     /// <inheritdoc cref="IGroupHost.StageRemoteSnapshotAsync"/>
@@ -151,10 +151,7 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <summary>Downloads and validates a snapshot, and returns the command that installs it.</summary>
-    /// <param name="sourceTable">
-    /// If the snapshot was taken from a different table, that table's unique id; otherwise null. See <see cref="StageAsync"/>.
-    /// </param>
+    /// <param name="sourceTable">If the snapshot was taken from a different table, that table's incarnation; otherwise null.</param>
     /// <param name="validate">Validates the fetched snapshot; throws to reject it.</param>
     private async Task<InstallCommand> FetchAndStageAsync(
         GroupSlot slot, IPeer peer, SnapshotOpenRequest request, Incarnation? sourceTable, Action<FetchedSnapshot> validate,
@@ -223,10 +220,7 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <summary>
-    /// Rewrites a snapshot that was taken from a different table, so that it carries this table's unique id (incarnation). The other nodes
-    /// then receive the rewritten files.
-    /// </summary>
+    /// <summary>Rewrites the snapshot's files. The other nodes then receive the rewritten files.</summary>
     private FetchedSnapshot ChangeIncarnation(FetchedSnapshot snapshot, Incarnation incarnation, CancellationToken cancellationToken)
     {
         string copy = Path.Combine(directory.ScratchPath, $"rename{snapshot.Group}");

@@ -14,22 +14,20 @@ namespace Regatta.Tables.Proposals;
 /// </param>
 internal sealed class BatchLinger(TimeProvider time, Action onElapsed)
 {
-    /// <summary>
-    /// With more concurrent writers than this, a Raft entry is not delayed to collect more writes, because batches are large enough anyway.
-    /// </summary>
+    /// <summary>With more writers than this, batches are large enough without lingering.</summary>
     private const int MaxWritersToLinger = 8;
 
     /// <summary>How many log entries are proposed without delay after waiting for more writes has timed out too often.</summary>
     private const int CooldownEntries = 64;
 
     /// <summary>
-    /// The maximum of <c>_successScore</c>, a score that tracks whether waiting for more writes pays off. A successful wait adds 1, and a
-    /// timeout subtracts 2. Lingering pauses when the score turns negative, so it stays on while fewer than a third of the waits time out.
+    /// A successful wait adds 1 to the score, and a timeout subtracts 2. Lingering pauses when the score turns negative, so it stays on
+    /// while fewer than a third of the waits time out.
     /// </summary>
     private const int MaxSuccessScore = 4;
     private const int TimeoutScorePenalty = 2;
 
-    /// <summary>Entries are not delayed if commits are faster than this, because the timer would cost more than batching saves.</summary>
+    /// <summary>With faster commits, the timer would cost more than batching saves.</summary>
     private static readonly TimeSpan MinCommitLatencyToLinger = TimeSpan.FromMilliseconds(2);
 
     private static readonly TimeSpan MaxDelay = TimeSpan.FromMilliseconds(20);
@@ -44,9 +42,8 @@ internal sealed class BatchLinger(TimeProvider time, Action onElapsed)
 
     public void RecordEntryStart() => _entryStartedAt = time.GetTimestamp();
 
-    /// <summary>Decides whether to delay the next entry. Called when the previous entry is committed.</summary>
+    /// <summary>Called when the previous entry is committed.</summary>
     /// <param name="pendingCount">The number of pending writes: those in the committed entry plus those queued for the next one.</param>
-    /// <param name="queuedCount">The number of writes queued for the next entry.</param>
     /// <returns>True if the next entry must wait until <see cref="TryEndEarly"/> returns true or the delay expires.</returns>
     public bool TryStart(int pendingCount, int queuedCount)
     {
@@ -77,7 +74,6 @@ internal sealed class BatchLinger(TimeProvider time, Action onElapsed)
         return true;
     }
 
-    /// <summary>Stops waiting for more writes to batch into the next Raft entry. Called when the wait times out.</summary>
     /// <returns>False if the wait had already ended.</returns>
     public bool TryExpire()
     {

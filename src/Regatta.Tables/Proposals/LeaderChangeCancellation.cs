@@ -14,7 +14,6 @@ internal sealed class LeaderChangeCancellation
     private long _leaderId;
     private CancellationTokenSource _cancellation = new();
 
-    /// <summary>Records the current leader. If it has changed, cancels the calls to the previous one.</summary>
     /// <param name="leader">The leader's node id. The value 0 (no leader known) is ignored.</param>
     public void SetLeader(long leader)
     {

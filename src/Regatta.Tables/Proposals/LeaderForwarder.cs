@@ -21,10 +21,8 @@ internal sealed class LeaderForwarder(long groupId, GroupContext context, Func<l
     /// </summary>
     private static readonly TimeSpan DeposedLeaderReplyTimeout = TimeSpan.FromSeconds(1);
 
-    /// <summary>Why the last attempt to reach the leader failed. Included in the "no leader" error message.</summary>
     private volatile string _lastFailure = "No leader is known.";
 
-    /// <summary>Forwards a write to the leader.</summary>
     /// <param name="isLeader">
     /// Returns whether this node has become the leader, in which case the caller must propose the write itself.
     /// </param>
@@ -59,7 +57,6 @@ internal sealed class LeaderForwarder(long groupId, GroupContext context, Func<l
         }
     }
 
-    /// <summary>Gets a read index from the leader, and waits until this node has applied it.</summary>
     /// <returns>A successful outcome, or null if this node is the leader itself.</returns>
     public async Task<BarrierOutcome?> ReadIndexAsync(Func<bool> isLeader, CancellationToken cancellationToken)
     {

@@ -3,7 +3,6 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Proposals;
 
-/// <summary>How far a proposed write has progressed from the queue to its outcome. Determines whether it can still be withdrawn.</summary>
 internal enum ProposalStage : byte
 {
     /// <summary>Queued: it can still be withdrawn.</summary>
@@ -39,7 +38,6 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
 
     public TableCommand Command { get; private set; } = null!;
 
-    /// <summary>Bytes that the command adds to an entry.</summary>
     public long EncodedBytes { get; private set; }
 
     public ProposalStage Stage { get; set; }
@@ -49,9 +47,7 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
     /// </summary>
     public bool IsCancelRequested { get; set; }
 
-    /// <summary>
-    /// The command's result. It is set while the entry is being applied, and returned to the caller only once the write has succeeded.
-    /// </summary>
+    /// <summary>Set while the entry is being applied, and returned to the caller only once the write has succeeded.</summary>
     public CommandResult? Result { get; set; }
 
     public ValueTask<ProposalOutcome> Outcome => new(this, _completion.Version);
@@ -65,7 +61,7 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
         return proposal;
     }
 
-    /// <summary>Registers for cancellation. May cancel synchronously: call without locks held.</summary>
+    /// <summary>May cancel synchronously: call without locks held.</summary>
     public void RegisterCancellation(CancellationToken cancellationToken)
     {
         if (!cancellationToken.CanBeCanceled)

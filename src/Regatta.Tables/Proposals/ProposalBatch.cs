@@ -44,7 +44,7 @@ internal sealed class ProposalBatch(ProposalBatcher batcher, Proposal[] proposal
         AllowNextEntry();
     }
 
-    /// <summary>Lets the batcher build the next entry. Only the first call has an effect.</summary>
+    /// <summary>Only the first call has an effect.</summary>
     public void AllowNextEntry()
     {
         if (Interlocked.Exchange(ref _isNextEntryAllowed, 1) == 0)

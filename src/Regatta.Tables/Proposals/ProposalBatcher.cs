@@ -80,7 +80,6 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         }
     }
 
-    /// <summary>Whether the next entry is being delayed so that more writes can join it.</summary>
     internal bool IsLingering
     {
         get
@@ -121,9 +120,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         return outcome;
     }
 
-    /// <summary>
-    /// Cancels a write. A write that is still queued is withdrawn; one that is already in a log entry completes with an unknown outcome.
-    /// </summary>
+    /// <summary>A write that is still queued is withdrawn; one that is already in a log entry completes with an unknown outcome.</summary>
     public void Cancel(Proposal proposal)
     {
         bool wasQueued;
@@ -166,7 +163,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
             proposal.Complete(new ProposalOutcome(failure == GroupFailure.None ? proposal.Result : null, failure, reason));
     }
 
-    /// <summary>Lets the next entry be proposed. Called when the previous entry is committed or has failed.</summary>
+    /// <summary>Called when the previous entry is committed or has failed.</summary>
     public void AllowNextEntry()
     {
         bool shouldSchedule;
@@ -345,7 +342,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
     private static ProposalOutcome UnknownOutcome() =>
         ProposalOutcome.Failed(GroupFailure.Unknown, "The call was cancelled after the write was proposed: it may or may not be applied.");
 
-    /// <summary>Marks a proposal as done and stops counting it as waiting. The caller must hold the lock.</summary>
+    /// <summary>The caller must hold the lock.</summary>
     private void MarkDone(Proposal proposal)
     {
         proposal.Stage = ProposalStage.Done;
@@ -353,9 +350,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         _pendingBytes -= proposal.EncodedBytes;
     }
 
-    /// <summary>
-    /// Removes cancelled proposals from the queue, so that they do not pile up while the log is stalled. The caller must hold the lock.
-    /// </summary>
+    /// <summary>Keeps the queue from growing while the log is stalled. The caller must hold the lock.</summary>
     private void RemoveCancelled()
     {
         Proposal[] live = [.. _queuedProposals.Where(static proposal => proposal.Stage == ProposalStage.Waiting)];
@@ -371,7 +366,7 @@ internal sealed class ProposalBatcher : IThreadPoolWorkItem
         lock (_gate)
         {
             _activeEntryBuildCount++;
-            // Take nothing if Hold() was called after this run was scheduled. The writes stay queued until Resume().
+            // Take nothing if Pause() was called after this run was scheduled. The writes stay queued until Resume().
             while (!_isPaused && _batchBeingBuilt.Count < _options.MaxEntryCommands && _queuedProposals.TryPeek(out Proposal? proposal))
             {
                 bool isLive = proposal.Stage == ProposalStage.Waiting;

@@ -85,7 +85,7 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirmLeadership)
         private readonly List<TaskCompletionSource<BarrierOutcome>> _wakeupBatches = [];
         private int _readCount;
 
-        /// <summary>Adds a read to this leadership check. The caller must hold the barrier's lock.</summary>
+        /// <summary>The caller must hold the barrier's lock.</summary>
         public Task<BarrierOutcome> Join()
         {
             if (_readCount++ % ReadsPerWakeup == 0)

@@ -26,7 +26,7 @@ internal sealed class RevisionThrottle(TimeProvider time, Func<long> getRevision
     private TimeSpan TimeAheadOfRate => _timeAheadOfRate > TimeSpan.Zero
         && _timeAheadOfRate - time.GetElapsedTime(_chargedAt) is { Ticks: > 0 } left ? left : TimeSpan.Zero;
 
-    /// <summary>Charges a log entry against the table's rate limit. The cost is the number of revisions that the entry can use.</summary>
+    /// <summary>The cost is the number of revisions that the entry can use.</summary>
     public void Charge(ReadOnlySpan<Proposal> proposals)
     {
         long current = getRevision();
@@ -39,10 +39,7 @@ internal sealed class RevisionThrottle(TimeProvider time, Func<long> getRevision
         (_timeAheadOfRate, _chargedAt) = (TimeAheadOfRate + RevisionClock.ToDuration(2 * revisionCount), time.GetTimestamp());
     }
 
-    /// <summary>
-    /// Checks whether the rate limit requires the next entry to wait. If so, starts a timer that calls <c>state</c> when the wait ends.
-    /// </summary>
-    /// <returns>True if the entry must wait.</returns>
+    /// <summary>Returns true if the next entry must wait, and then calls <c>onElapsed</c> when the wait ends.</summary>
     public bool TryStartDelay()
     {
         TimeSpan debt = TimeAheadOfRate;

@@ -2,10 +2,10 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Repairs;
 
-/// <summary>Decides whether a snapshot may replace a damaged copy. Uses no files, so the simulator runs it too.</summary>
+/// <summary>Uses no files, so the simulator runs it too.</summary>
 internal static class RepairRules
 {
-    /// <summary>Whether a snapshot's history contains the given state. Null if its changelog is too short to tell.</summary>
+    /// <summary>Returns null if the snapshot's changelog is too short to tell.</summary>
     public static bool? SnapshotContainsState(ITableReader snapshot, in AppliedState local)
     {
         ChainHashLookup remote = snapshot.ReadChainHash(Math.Min(local.Revision, snapshot.Revision));

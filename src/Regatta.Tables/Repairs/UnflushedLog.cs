@@ -39,7 +39,6 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
         return hasConflict;
     }
 
-    /// <summary>Makes that comparison for one entry.</summary>
     /// <param name="last">The result of <see cref="PredictStateAfterReplay"/>.</param>
     public static bool HasConflict(EntryReader entry, in AppliedState last, ITableReader table)
     {

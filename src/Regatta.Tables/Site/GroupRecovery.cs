@@ -73,7 +73,6 @@ internal sealed partial class GroupRecovery(
         }
     }
 
-    /// <summary>Encodes this node's reply to another node's <see cref="RequestTermAsync"/> request.</summary>
     /// <param name="term">The group's term on this node. Null if the node has not taken part in the group with its current disk.</param>
     public static ReadOnlyMemory<byte> EncodeTermReply(long? term) => PeerMessageCodec.EncodeNumbers(term is null ? 0 : 1, term ?? 0);
 
@@ -176,8 +175,6 @@ internal sealed partial class GroupRecovery(
         }
     }
 
-    /// <summary>Another node's reply, or the lack of one, when asked for its current Raft term of a group.</summary>
-    /// <param name="HasReplied">Whether the node replied.</param>
     /// <param name="Term">Null if the node did not reply, or has lost its disk too.</param>
     private readonly record struct TermReply(long NodeId, bool HasReplied, long? Term);
 

@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>Lists, adds and removes the nodes of a running site. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 public interface ISiteMembership
 {
     /// <summary>

@@ -38,8 +38,8 @@ internal static class MembersRequest
     }
 
     /// <summary>
-    /// Asks a peer for the members of a Raft group that this node is joining. If the peer answers that they are still the site's original
-    /// nodes, returns null. That answer does not list the nodes, so it causes an <c>IOException</c> if this node does not know them.
+    /// Returns null if the members are still the site's original nodes. That answer does not list the nodes, so it causes an
+    /// <c>IOException</c> if this node does not know them.
     /// </summary>
     public static async Task<GroupMembers?> SendAsync(
         IPeer peer, long group, long minCommit, SiteMembers site, CancellationToken cancellationToken) =>
@@ -48,7 +48,6 @@ internal static class MembersRequest
             ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed")
             : null);
 
-    /// <summary>Encodes the reply to a peer's request for a group's members.</summary>
     /// <param name="members">The group's members, or null if they are still the site's original nodes.</param>
     /// <param name="commit">This node's commit index. The members are current as of that index.</param>
     /// <exception cref="IOException">This node's commit index is below the requested index.</exception>

@@ -50,10 +50,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         return dueGroups.Length > 0 || !isAnnounced || list.Nodes.Any(static node => node.StoreId is null);
     }
 
-    /// <summary>
-    /// Updates this node's address in the site's node list, if there is one. The list does not exist until the site's first membership
-    /// change.
-    /// </summary>
+    /// <summary>The site's node list does not exist until the first membership change, so there may be nothing to update.</summary>
     /// <returns>False if the update must be retried.</returns>
     private async Task<bool> UpdateAddressAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)
     {
@@ -69,9 +66,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>
-    /// Updates the connections to match the node list. A removed node stays connected while it is still a member of some group.
-    /// </summary>
+    /// <summary>A removed node stays connected while it is still a member of some group.</summary>
     private async Task UpdateConnectionsAsync(NodeList list, CancellationToken cancellationToken)
     {
         NodeSet nodesInUse = NodeSet.Of((int)context.NodeId);
@@ -110,10 +105,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>
-    /// Asks each newly added node for the id of its data directory, and stores the id in the node list. A node can join Raft groups only
-    /// after its id is stored.
-    /// </summary>
+    /// <summary>A node can join Raft groups only after its store id is in the node list.</summary>
     private async Task RecordNewNodeStoreIdsAsync(NodeList list, CancellationToken cancellationToken)
     {
         foreach (ListedNode node in list.Nodes.Where(static node => node.StoreId is null))
@@ -136,7 +128,6 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>Makes a group's next membership change, if one is needed and this node is the group's leader.</summary>
     private async Task ReconcileGroupAsync(TableGroup group, NodeList list, CancellationToken cancellationToken)
     {
         if (!group.IsLeader() || PlanChange(group, list) is not (var current, var next))
@@ -167,7 +158,6 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             LogMembers(group.Spec.Name, group.GroupId, next);
     }
 
-    /// <summary>Proposes a new membership for the group.</summary>
     /// <returns>Null on success, otherwise the reason for the failure. See <see cref="IConsensus.ChangeMembersAsync"/>.</returns>
     private async Task<string?> ProposeAsync(TableGroup group, Membership next, long lastGroupId, CancellationToken cancellationToken)
     {
@@ -188,7 +178,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>Returns the group's next membership change, or null if its members already match the site's node list.</summary>
+    /// <summary>Returns null if the group's members already match the site's node list.</summary>
     private (Membership Current, Membership Next)? PlanChange(TableGroup group, NodeList list)
     {
         GroupMembers? members = group.Log.LatestMembers;

@@ -27,7 +27,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Remove
 
     public ListedNode? Find(long id) => Nodes.FirstOrDefault(node => node.Id == id);
 
-    /// <summary>Decodes the node list that is attached to a Raft configuration. Null if none is attached.</summary>
+    /// <summary>Returns null if no node list is attached to the Raft configuration.</summary>
     /// <exception cref="InvalidDataException">The encoded list is damaged.</exception>
     public static NodeList? Decode(GroupMembers? members)
     {
@@ -103,7 +103,6 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Remove
     }
 }
 
-/// <summary>One node in the site's list of nodes (<c>NodeList</c>).</summary>
 /// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
 /// <param name="StoreId">
 /// The id of the data directory with which the node joined the site. While the node still has that directory, it cannot have lost votes or

@@ -100,7 +100,6 @@ internal sealed partial class SiteBootstrap(
         }
     }
 
-    /// <summary>Encodes a reply that tells a peer which site this node belongs to, and whether this node still has all its data.</summary>
     public ReadOnlyMemory<byte> EncodeSiteInfo()
     {
         NodeIdentity identity = directory.Identity;

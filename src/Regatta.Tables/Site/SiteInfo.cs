@@ -25,7 +25,6 @@ internal sealed record SiteInfo(Guid HistoryId, Guid StoreId, ImmutableArray<Gui
         .. Founders.SelectMany(founder => founder.ToByteArray()),
     ];
 
-    /// <summary>Decodes a message received from another node.</summary>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static SiteInfo Decode(ReadOnlyMemory<byte> message)
     {

@@ -8,7 +8,7 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>Adds and removes the nodes of a running site. Thread-safe.</summary>
+/// <summary>Thread-safe.</summary>
 /// <remarks>
 /// An operator's change first updates the list of nodes, which is stored in the catalogue's Raft log. Each group's leader then changes the
 /// group's members to match, one voter at a time. A new node is a learner until it has caught up. The catalogue's own group changes last,
@@ -20,9 +20,7 @@ public sealed class SiteMembership : ISiteMembership
 
     private const int MaxNodes = 7;
 
-    /// <summary>
-    /// The error for a membership change that a leader change interrupted. Retrying is safe, because membership changes are idempotent.
-    /// </summary>
+    /// <summary>Retrying is safe, because membership changes are idempotent.</summary>
     internal static readonly Refusal LeaderChangedRefusal = new("the Raft leader that manages membership has changed", IsRetryable: true);
 
     /// <summary>
@@ -40,8 +38,6 @@ public sealed class SiteMembership : ISiteMembership
     private readonly TaskCompletionSource _decommissioned = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <param name="network">The connections to the other nodes, or null if this node runs without a Raft network.</param>
-    /// <param name="getStoreId">Returns the id of this node's data directory.</param>
-    /// <param name="groups">The groups that run on this node.</param>
     internal SiteMembership(GroupContext context, SiteNetwork? network, Func<Guid> getStoreId, GroupSet groups)
     {
         _getStoreId = getStoreId;
@@ -169,7 +165,6 @@ public sealed class SiteMembership : ISiteMembership
             : CheckPendingChange(list, exceptId: id) ?? CheckQuorum(next));
     }
 
-    /// <summary>Stops this node. Called when a peer reports that this node has been removed from all groups.</summary>
     internal void OnRemoved(long fromNode)
     {
         _decommissioned.TrySetResult();
@@ -245,7 +240,6 @@ public sealed class SiteMembership : ISiteMembership
         }
     }
 
-    /// <summary>Proposes a new node list to the catalogue's Raft group, and waits until it is committed.</summary>
     /// <returns>Null if the list was committed; otherwise the reason for the failure.</returns>
     internal async Task<Refusal?> CommitNodesAsync(TableGroup catalogue, NodeList list, CancellationToken cancellationToken)
     {
@@ -266,9 +260,7 @@ public sealed class SiteMembership : ISiteMembership
         return null;
     }
 
-    /// <summary>
-    /// Builds the site's initial node list from its founding nodes. Ignores nodes that were added to the configuration later.
-    /// </summary>
+    /// <summary>Ignores nodes that were added to the configuration later.</summary>
     private NodeList CreateInitialList() => new(
         [.. _network!.Addresses.Where(node => _context.Members.InitialMembership.Voters.Contains((int)node.Key))
             .OrderBy(static node => node.Key).Select(static node => new ListedNode((int)node.Key, node.Value, Guid.Empty))],
@@ -296,7 +288,6 @@ public sealed class SiteMembership : ISiteMembership
         return null;
     }
 
-    /// <summary>Returns a refusal unless a majority of the nodes in the new list is reachable now.</summary>
     private Refusal? CheckQuorum(NodeList next)
     {
         int connectedCount = next.Nodes.Count(node => IsConnected(node.Id));
@@ -312,7 +303,5 @@ public sealed class SiteMembership : ISiteMembership
 
     internal bool IsConnected(int id) => _context.Members.GetPeer(id) is not { } peer || peer.IsConnected;
 
-    /// <summary>The reason why a change of the site's nodes was refused.</summary>
-    /// <param name="IsRetryable">True if the cause may be temporary, so that a retry may succeed.</param>
     internal sealed record Refusal(string Reason, bool IsRetryable = false);
 }

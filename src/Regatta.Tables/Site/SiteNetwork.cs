@@ -86,7 +86,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     /// <summary>HOST:PORT of every node, this one included.</summary>
     public IReadOnlyDictionary<long, string> Addresses => _peers.Members;
 
-    /// <summary>Restores groups after this node has lost its disk. Available once <see cref="StartAsync"/> has been called.</summary>
+    /// <summary>Available once <see cref="StartAsync"/> has been called.</summary>
     public GroupRecovery Recovery => _recovery ?? throw new InvalidOperationException("The network has not started.");
 
     /// <summary>Connects to the other nodes, and waits until this node has joined or created a site.</summary>
@@ -106,12 +106,11 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
         await _bootstrap.RunAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Starts listening for connections from other nodes. Does nothing if already listening.</summary>
+    /// <summary>Does nothing if already listening.</summary>
     /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public Task ListenAsync(CancellationToken cancellationToken) => _peers.StartAsync(cancellationToken);
 
     /// <summary>Stores the site's new set of nodes, and updates the connections to match. Calls must not overlap.</summary>
-    /// <param name="addresses">The new value of <see cref="Addresses"/>: the HOST:PORT of every node, by id.</param>
     /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public async Task SetNodesAsync(ImmutableSortedDictionary<long, string> addresses, CancellationToken cancellationToken)
     {
@@ -127,7 +126,6 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     /// overwrite a newer address set with <c>regatta node add --replace</c>.
     /// </summary>
     /// <param name="announce">Writes the address to the site's node list. Returns false if it must be retried.</param>
-    /// <returns>False if the announcement failed and must be retried.</returns>
     public async Task<bool> AnnounceAddressAsync(Func<string, Task<bool>> announce)
     {
         NodeIdentity identity = _directory.Identity;
@@ -158,18 +156,14 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
             await SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Asks a node for the id of its data directory. Null if the node does not answer or has not joined this site yet.</summary>
+    /// <summary>Null if the node does not answer or has not joined this site yet.</summary>
     public async Task<Guid?> QueryStoreIdAsync(long nodeId, CancellationToken cancellationToken) =>
         Members.GetPeer(nodeId) is { } peer && await _bootstrap.QueryPeerAsync(peer, cancellationToken).ConfigureAwait(false) is { } info
             && info.HistoryId == _directory.Identity.HistoryId
             ? info.StoreId
             : null;
 
-    /// <summary>
-    /// Connects to the other nodes, and returns whether enough of them have intact disks to supply all committed entries. See
-    /// <see cref="SiteBootstrap.PeersHaveAllDataAsync"/>. Use a separate instance for this check, and do not call <see cref="StartAsync"/>
-    /// on it.
-    /// </summary>
+    /// <summary>Use a separate instance for this check, and do not call <see cref="StartAsync"/> on it.</summary>
     public async Task<bool> PeersHaveAllDataAsync(CancellationToken cancellationToken)
     {
         _progress.IncludeUnreachablePeers(this);
@@ -239,9 +233,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
 
     public ValueTask DisposeAsync() => _peers.DisposeAsync();
 
-    /// <summary>
-    /// Returns this node's term in a group. Null if the node's disk was lost, is a copy or has no usable log.
-    /// </summary>
+    /// <summary>Null if the node's disk was lost, is a copy or has no usable log.</summary>
     private long? FindTerm(long group)
     {
         if (Volatile.Read(ref _groups).Find(group) is { } tableGroup)
@@ -257,7 +249,6 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
                 GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
             : throw new IOException($"group {group} does not run on this node");
 
-    /// <summary>A placeholder used while the node is starting. It contains no groups and rejects requests.</summary>
     private sealed class NoGroups : IGroupRequestTarget
     {
         public static readonly NoGroups Instance = new();
@@ -280,14 +271,11 @@ internal sealed class SiteNetwork : IPeerHandler, ISitePeerRpc, IAsyncDisposable
     }
 }
 
-/// <summary>
-/// The operations on this node's Raft groups that <c>SiteNetwork</c> needs to serve the RPCs of other nodes. Thread-safe.
-/// </summary>
+/// <summary>Thread-safe.</summary>
 internal interface IGroupRequestTarget
 {
     TableGroup? Find(long groupId);
 
-    /// <summary>Returns the members of a Raft group, encoded as the reply to a <see cref="MembersRequest"/>.</summary>
     /// <exception cref="IOException">The group is not running on this node, or has not committed the requested index.</exception>
     ReadOnlyMemory<byte> HandleMembersRequest(long groupId, ReadOnlyMemory<byte> request);
 
@@ -296,10 +284,10 @@ internal interface IGroupRequestTarget
     /// <inheritdoc cref="SiteMembership.HandleAsync"/>
     Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
-    /// <summary>The free disk space of the site's nodes. Null while this node is starting.</summary>
+    /// <summary>Null while this node is starting.</summary>
     SiteDiskTracker? Disks { get; }
 
-    /// <summary>This node's Raft engine. Null while the node is starting.</summary>
+    /// <summary>Null while the node is starting.</summary>
     INodeConsensus? Consensus { get; }
 
     /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>

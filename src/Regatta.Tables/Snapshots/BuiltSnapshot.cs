@@ -39,7 +39,6 @@ internal sealed class BuiltSnapshot : ISnapshotFileSet
         return ValueTask.CompletedTask;
     }
 
-    /// <summary>Builds a snapshot from the given pages of key-value records.</summary>
     /// <param name="scratchPath">The directory in which to build the files. The node empties it at startup.</param>
     internal static async Task<ISnapshotFileSet> BuildAsync(
         string scratchPath, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,

@@ -6,12 +6,11 @@ namespace Regatta.Tables.Snapshots;
 /// Serves files from outside the cluster, such as a backup, through the snapshot protocol, so that
 /// <see cref="Hosting.IGroupHost.StageRemoteSnapshotAsync"/> can fetch them as if from another site.
 /// </summary>
-/// <param name="manifest">Describes the files.</param>
 /// <param name="read">Reads a byte range, given the index of the file in the manifest, an offset and a count. Called concurrently.</param>
 public sealed class ExternalSnapshotServer(
     SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read)
 {
-    /// <summary>Answers one snapshot request (open, read or close). Can be passed as a <see cref="RemoteSiteCall"/>.</summary>
+    /// <summary>Can be passed as a <see cref="RemoteSiteCall"/>.</summary>
     public async Task<ReadOnlyMemory<byte>> HandleAsync(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         switch ((PeerMethod)call)

@@ -10,7 +10,6 @@ namespace Regatta.Tables.Snapshots;
 /// <param name="LeaderTerm">
 /// The serving node's Raft term when the snapshot was requested; at least the term of <paramref name="Applied"/>.
 /// </param>
-/// <param name="ContentHash">The hash that identifies the snapshot's content.</param>
 internal sealed record FetchedSnapshot(long Group, SnapshotDownloadPaths Paths, AppliedState Applied, long LeaderTerm, UInt128 ContentHash)
 {
     /// <summary>The group's members as reported by the serving node. See <see cref="SnapshotMetadata.Members"/>.</summary>

@@ -5,7 +5,6 @@ public interface ISnapshotFileSet : IAsyncDisposable
 {
     SnapshotManifest Manifest { get; }
 
-    /// <summary>Reads a range of bytes from one of the files.</summary>
     /// <param name="file">The file's zero-based index in the manifest.</param>
     /// <param name="count">The number of bytes to read, from 1 byte to 1 MiB. The range must lie within the file.</param>
     /// <exception cref="InvalidDataException">The file index or the byte range is out of bounds.</exception>

@@ -13,7 +13,6 @@ internal sealed class PinnedTableSnapshot : ISnapshotFileSet
 
     public SnapshotManifest Manifest { get; }
 
-    /// <summary>Opens a copy of the table at <c>minRevision</c> or later, and waits until it is ready.</summary>
     /// <exception cref="IOException">The node has reached its limit on open copies, or its disk failed.</exception>
     internal static async Task<ISnapshotFileSet> OpenAsync(
         SnapshotRpcClient client, Func<Guid, IDisposable> pinSnapshot, long minRevision, CancellationToken cancellationToken)

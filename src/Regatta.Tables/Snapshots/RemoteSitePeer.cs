@@ -4,7 +4,6 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>Sends one of the snapshot RPCs of <see cref="SnapshotRpcClient"/> to a node of another site.</summary>
 /// <param name="call">The RPC to send, as the numeric value of its <see cref="PeerMethod"/>.</param>
-/// <returns>The other node's reply.</returns>
 public delegate Task<ReadOnlyMemory<byte>> RemoteSiteCall(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
 /// <summary>

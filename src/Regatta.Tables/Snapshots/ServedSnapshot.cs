@@ -3,9 +3,7 @@ using Regatta.Storage;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>
-/// The kind of client that downloads a snapshot. Each kind has its own limit on open snapshots, so that it cannot starve the others.
-/// </summary>
+/// <summary>Each kind has its own limit on open snapshots, so that it cannot starve the others.</summary>
 internal enum SnapshotClientKind
 {
     Node,
@@ -41,10 +39,10 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 stagedHash, st
 
     public long ReadyAt { get; set; }
 
-    /// <summary>The snapshot's file list. Null while the snapshot is being created.</summary>
+    /// <summary>Null while the snapshot is being created.</summary>
     public SnapshotManifest? Manifest { get; set; }
 
-    /// <summary>The task that creates the snapshot. It keeps running if the request that started it is cancelled.</summary>
+    /// <summary>Keeps running if the request that started it is cancelled.</summary>
     public Task<SnapshotManifest> CreationTask { get; set; } =
         Task.FromException<SnapshotManifest>(new InvalidOperationException("not begun"));
 
@@ -86,7 +84,6 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 stagedHash, st
         }
     }
 
-    /// <summary>Validates a read request against the snapshot's manifest.</summary>
     /// <exception cref="InvalidDataException">The file index or the byte range is out of bounds.</exception>
     public void Validate(SnapshotReadRequest request)
     {

@@ -1,6 +1,5 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The request that tells the serving node that the sender no longer needs a snapshot.</summary>
 /// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes]</c>; the reply is <c>[format u8 = 1]</c>.</remarks>
 internal readonly record struct SnapshotCloseRequest(Guid Id)
 {
@@ -19,7 +18,7 @@ internal readonly record struct SnapshotCloseRequest(Guid Id)
         return request;
     }
 
-    /// <summary>Checks that a reply is well formed. The reply carries no data.</summary>
+    /// <summary>The reply carries no data.</summary>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static void DecodeReply(ReadOnlySpan<byte> message) =>
         new SnapshotMessageReader(message, "The reply to a request to close a snapshot", Format).ExpectEnd();

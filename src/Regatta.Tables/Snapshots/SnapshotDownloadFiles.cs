@@ -92,7 +92,6 @@ internal sealed class SnapshotDownloadFiles(SnapshotDownloadPaths paths)
         return true;
     }
 
-    /// <summary>Syncs the download directories, so that the downloaded files survive a power loss.</summary>
     public void SyncDirectories()
     {
         DurableFile.SyncDirectory(paths.CompleteFiles);

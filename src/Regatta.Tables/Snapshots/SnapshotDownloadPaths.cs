@@ -45,7 +45,7 @@ internal sealed class SnapshotDownloadPaths
         ForStaging(directory, group).Remove();
     }
 
-    /// <summary>Deletes the download directory. The deletion is not synced, because leftovers after a crash do no harm.</summary>
+    /// <summary>The deletion is not synced, because leftovers after a crash do no harm.</summary>
     public void Remove()
     {
         if (Directory.Exists(Root))

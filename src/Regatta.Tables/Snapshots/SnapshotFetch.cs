@@ -14,11 +14,7 @@ namespace Regatta.Tables.Snapshots;
 /// Downloads a table's snapshot from another node. An interrupted download resumes where it stopped, even from a different node that has
 /// the same files. Calls to <c>RunAsync</c> must not overlap. They block on disk I/O, so run each in its own task.
 /// </summary>
-/// <param name="paths">The directories that receive the files.</param>
-/// <param name="incarnation">
-/// The table's unique id, which changes if the table is deleted and recreated. A snapshot with a different id is refused before the
-/// download.
-/// </param>
+/// <param name="incarnation">A snapshot of a different incarnation is refused before the download.</param>
 internal sealed partial class SnapshotFetch(
     SnapshotDownloadPaths paths, long group, Incarnation incarnation, SnapshotFetchOptions options, TimeProvider time,
     ILogger<SnapshotFetch> logger)
@@ -27,8 +23,6 @@ internal sealed partial class SnapshotFetch(
 
     public static Backoff NewBackoff() => new(TimeSpan.FromMilliseconds(100), TimeSpan.FromSeconds(2), Random.Shared);
 
-    /// <summary>Downloads a snapshot from the given node, or resumes an interrupted download.</summary>
-    /// <param name="request">The minimum index and revision of the snapshot.</param>
     /// <exception cref="PeerUnavailableException">The other node is unreachable; call again.</exception>
     /// <exception cref="PeerCallException">The other node answered with an error; call again.</exception>
     /// <exception cref="SnapshotUnavailableException">The other node cannot supply a snapshot now; call again later.</exception>
@@ -128,7 +122,6 @@ internal sealed partial class SnapshotFetch(
         }
     }
 
-    /// <summary>Downloads the parts of the snapshot that are still missing.</summary>
     /// <returns>False if the serving node has deleted the snapshot.</returns>
     private async Task<bool> DownloadAsync(
         SnapshotRpcClient client, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
@@ -179,10 +172,7 @@ internal sealed partial class SnapshotFetch(
             + $"{options.DiskDescription}. Free disk space, or make the table smaller.",
         cause);
 
-    /// <summary>
-    /// Adds the chunks that a file still lacks to the list. An empty or fully downloaded file gets one zero-length chunk, so that it is
-    /// still verified.
-    /// </summary>
+    /// <summary>An empty or fully downloaded file gets one zero-length chunk, so that it is still verified.</summary>
     private void AddMissingChunks(SnapshotFile file, int fileIndex, List<SnapshotChunk> missing)
     {
         long localBytes = _files.GetDownloadedBytes(file);
@@ -244,9 +234,7 @@ internal sealed partial class SnapshotFetch(
         }
     }
 
-    /// <summary>
-    /// Tells the serving node that the snapshot is no longer needed. If this call fails, that node deletes the snapshot after a timeout.
-    /// </summary>
+    /// <summary>If this call fails, the serving node deletes the snapshot after a timeout.</summary>
     private async Task CloseAsync(SnapshotRpcClient client, Guid id, CancellationToken cancellationToken)
     {
         try

@@ -4,7 +4,6 @@ using Microsoft.Win32.SafeHandles;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>One file of a snapshot.</summary>
 /// <param name="Name">A file name without a directory; see <see cref="IsSafeName"/> for the allowed characters.</param>
 /// <param name="Hash">The 128-bit XXH3 hash of the file's content.</param>
 public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash)
@@ -15,10 +14,7 @@ public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash
     private static readonly SearchValues<char> SafeNameChars = SearchValues.Create(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
 
-    /// <summary>
-    /// Whether a name is safe to use as a file name. It must contain only letters, digits, '-', '_' and '.', and must not start with a dot.
-    /// All RocksDB file names qualify.
-    /// </summary>
+    /// <summary>Allows only letters, digits, '-', '_' and '.', and no leading dot. All RocksDB file names qualify.</summary>
     internal static bool IsSafeName(string name) =>
         name.Length is > 0 and <= MaxNameLength && name[0] != '.' && !name.AsSpan().ContainsAnyExcept(SafeNameChars);
 

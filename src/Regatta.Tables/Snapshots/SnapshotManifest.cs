@@ -3,7 +3,6 @@ using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Describes a snapshot to the node that downloads it: its position in the table's history and its list of files.</summary>
 /// <param name="Id">A random id by which the serving node identifies the snapshot.</param>
 /// <param name="Applied">The last Raft index, term and revision that the snapshot includes.</param>
 /// <param name="LeaderTerm">
@@ -13,7 +12,7 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
 {
     public long Bytes => Files.Sum(file => file.Bytes);
 
-    /// <summary>Builds the manifest of the closed database in the given directory. Reads every file in full to compute its hash.</summary>
+    /// <summary>Reads every file in full to compute its hash.</summary>
     internal static SnapshotManifest FromDirectory(Guid id, string directory, Func<long> getLeaderTerm, CancellationToken cancellationToken)
     {
         AppliedState applied = TableStore.ReadFlushed(directory);
@@ -22,7 +21,6 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
         return new SnapshotManifest(id, applied, getLeaderTerm(), files);
     }
 
-    /// <summary>Serializes the manifest.</summary>
     /// <remarks>
     /// Layout, little-endian: <c>[id, 16 bytes][index i64][term i64][revision i64][incarnation's history id, 16 bytes][incarnation's number
     /// i64][chain hash u128][leader's term i64][file count i32]</c>, then for each file <c>[name length u8][name][size i64][hash u128]</c>.

@@ -4,11 +4,9 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The request that asks another node to make a snapshot of a table available for download.</summary>
 /// <remarks>
-/// Layout: <c>[format u8 = 1][least index i64][least revision i64][staged u128]</c>, then <c>[max bytes i64]</c> for a compacted snapshot.
+/// Layout: <c>[format u8 = 1][min index i64][min revision i64][staged u128]</c>, then <c>[max bytes i64]</c> for a compacted snapshot.
 /// </remarks>
-/// <param name="MinIndex">The minimum log index of the snapshot.</param>
 /// <param name="MinRevision">
 /// The minimum revision of the snapshot. Other sites use this instead of the index, because Raft indexes differ between sites.
 /// </param>
@@ -60,7 +58,7 @@ internal readonly record struct SnapshotOpenRequest(long MinIndex, long MinRevis
     }
 }
 
-/// <summary>The outcome of a request for a snapshot. The numeric values are part of the wire format and must not change.</summary>
+/// <summary>The numeric values are part of the wire format and must not change.</summary>
 internal enum SnapshotOpenStatus : byte
 {
     Ready = 1,
@@ -72,10 +70,7 @@ internal enum SnapshotOpenStatus : byte
     Behind = 3,
 }
 
-/// <summary>
-/// The reply to a request for a snapshot: a status and the manifest (the list of files with their hashes). The fetching node stores the
-/// reply unchanged and verifies every file against it.
-/// </summary>
+/// <summary>The fetching node stores the reply unchanged and verifies every file against it.</summary>
 /// <remarks>
 /// Layout: <c>[format u8 = 2][XXH3 over the rest u64][status u8]</c>, then the manifest if the status is
 /// <see cref="SnapshotOpenStatus.Ready"/>.

@@ -42,7 +42,7 @@ internal sealed class SnapshotQueue(TimeProvider time)
             return _tickets.TakeWhile(other => other != ticket).Count(static other => other is { WaiterCount: > 0, IsServed: false });
     }
 
-    /// <summary>Records that a table has got its snapshot. Later requests for the table go to the end of the queue.</summary>
+    /// <summary>Later requests for the table go to the end of the queue.</summary>
     public void MarkServed(QueueTicket ticket)
     {
         lock (_tickets)
@@ -57,7 +57,7 @@ internal sealed class SnapshotQueue(TimeProvider time)
         NotifyChanged();
     }
 
-    /// <summary>A table's place in the queue. Guarded by the queue's lock.</summary>
+    /// <summary>Guarded by the queue's lock.</summary>
     internal sealed class QueueTicket(long group)
     {
         public long Group => group;

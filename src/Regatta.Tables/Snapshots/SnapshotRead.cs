@@ -3,7 +3,6 @@ using System.IO.Hashing;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The request for a byte range of one file of a snapshot.</summary>
 /// <remarks>Layout: <c>[format u8 = 1][id, 16 bytes][file i32][offset i64][count i32]</c>.</remarks>
 /// <param name="File">Index in the manifest, from 0.</param>
 /// <param name="Count">Number of bytes, 1 to <see cref="MaxReadBytes"/>; the range must be within the file.</param>
@@ -41,7 +40,6 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
     }
 }
 
-/// <summary>Encodes and decodes the reply that carries a byte range of a snapshot file.</summary>
 /// <remarks>
 /// Layout: <c>[format u8 = 1][status u8 = 1][XXH3 over the bytes u64][bytes]</c>, or <c>[format u8 = 1][status u8 = 2]</c> if the node does
 /// not have the snapshot.
@@ -58,9 +56,7 @@ internal static class SnapshotReadReply
 
     public static bool IsGone(ReadOnlySpan<byte> message) => message is [Format, GoneStatus];
 
-    /// <summary>
-    /// Allocates a reply. The caller fills <see cref="GetPayload"/>, then calls <c>WriteChecksum</c> to add the checksum.
-    /// </summary>
+    /// <summary>The caller fills <see cref="GetPayload"/>, then calls <c>WriteChecksum</c> to add the checksum.</summary>
     public static byte[] Allocate(int count)
     {
         byte[] message = GC.AllocateUninitializedArray<byte>(PayloadOffset + count);

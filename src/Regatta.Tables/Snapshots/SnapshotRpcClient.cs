@@ -3,9 +3,7 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>
-/// The client for the snapshot RPCs (open, read, close) of one Raft group on another node. They fail when replies stop. Thread-safe.
-/// </summary>
+/// <summary>Calls fail when replies stop. Thread-safe.</summary>
 internal sealed class SnapshotRpcClient(IPeer peer, long group, SnapshotFetchOptions options, TimeProvider time)
 {
     // Bounds the memory of one download, at both ends.
@@ -120,6 +118,5 @@ internal sealed class SnapshotRpcClient(IPeer peer, long group, SnapshotFetchOpt
     }
 }
 
-/// <summary>A range of bytes in one of a snapshot's files.</summary>
 /// <param name="File">The file's zero-based index in the manifest.</param>
 internal readonly record struct SnapshotChunk(int File, long Offset, int Count);

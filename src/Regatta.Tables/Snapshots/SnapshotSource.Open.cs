@@ -2,7 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Snapshots;
 
-// Selects or creates the snapshot for a request.
 internal sealed partial class SnapshotSource
 {
     private async Task<byte[]> OpenAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)

@@ -13,7 +13,7 @@ namespace Regatta.Tables.Snapshots;
 /// </param>
 /// <param name="findOrigin">
 /// Given a group id and a hash, returns the callbacks that create the snapshot, or null if this node lacks the data. Hash 0 selects the
-/// table's current state; any other selects a staged snapshot (received from another site but not installed yet).
+/// table's current state; any other selects a staged snapshot.
 /// </param>
 internal sealed partial class SnapshotSource(
     string scratchPath, Func<long, UInt128, SnapshotCallbacks?> findOrigin, SnapshotSourceOptions options, TimeProvider time,
@@ -31,7 +31,7 @@ internal sealed partial class SnapshotSource(
     private readonly ByteRateLimiter _rateLimiter = new(options.BytesPerSecond, SnapshotReadRequest.MaxReadBytes, time);
     private readonly CancellationTokenSource _stopping = new();
 
-    /// <summary>The number of snapshots that this node holds open for download, including those still being created.</summary>
+    /// <summary>Includes the snapshots that are still being created.</summary>
     public int OpenCount
     {
         get
@@ -81,7 +81,7 @@ internal sealed partial class SnapshotSource(
         return RemoveAsync(idle);
     }
 
-    /// <summary>Deletes all current snapshots of the given groups. Downloads in progress must start over.</summary>
+    /// <summary>Downloads in progress must start over.</summary>
     public async Task DeleteAllAsync(long[] groups, CancellationToken cancellationToken)
     {
         List<ServedSnapshot> snapshots;
@@ -110,7 +110,6 @@ internal sealed partial class SnapshotSource(
         }
     }
 
-    /// <summary>Waits for any snapshots that are still being created, then deletes all snapshots.</summary>
     public async ValueTask DisposeAsync()
     {
         List<ServedSnapshot> snapshots;

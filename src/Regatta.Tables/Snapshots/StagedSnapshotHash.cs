@@ -2,10 +2,6 @@ using System.IO.Hashing;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>
-/// Computes the content hash that identifies a staged snapshot. A snapshot from the leader site is called staged when this node has
-/// downloaded it completely but not installed it yet.
-/// </summary>
 internal static class StagedSnapshotHash
 {
     /// <summary>Hash of the snapshot's content; the same on all nodes that have it.</summary>

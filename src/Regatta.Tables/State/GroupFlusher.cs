@@ -52,9 +52,7 @@ internal sealed class GroupFlusher(EntryLog log, IGroupStorage state, GroupOptio
     /// <summary>Records that a peer is fetching a snapshot. Thread-safe.</summary>
     public void RecordSnapshotRequest() => _snapshotRequestedAt = new(time.GetTimestamp());
 
-    /// <summary>Flushes the table if a flush is due, then compacts its Raft log.</summary>
-    /// <param name="force">Whether to flush even if no flush is due.</param>
-    /// <param name="compact">Compacts the Raft log. See <see cref="EntryLog.CompactAsync"/>.</param>
+    /// <param name="compact">See <see cref="EntryLog.CompactAsync"/>.</param>
     public async Task RunAsync(bool force, Func<long, long, Task> compact)
     {
         long appliedIndex = state.Store.Applied.Index;

@@ -24,7 +24,6 @@ internal static class GroupQuarantine
     private static readonly RaftLogOptions SmallLogOptions =
         new() { WriteBufferBytes = 4 << 20, MaxWriteBuffers = 2, BlockCacheBytes = 1 << 20 };
 
-    /// <summary>Moves a Raft group's log and databases to quarantine.</summary>
     /// <returns>The directory to which they were moved.</returns>
     /// <exception cref="IOException">The move is incomplete. The data that was not moved is unchanged.</exception>
     /// <exception cref="InvalidDataException">A record in the group's log is damaged. The group was not moved.</exception>
@@ -78,10 +77,7 @@ internal static class GroupQuarantine
     public static long ParseGroupId(string directory) =>
         long.Parse(Path.GetFileName(directory).Split('-')[0], CultureInfo.InvariantCulture);
 
-    /// <summary>
-    /// Chooses the directory in which to quarantine a group. Adds a numeric suffix if the group was quarantined before, but reuses the
-    /// directory of an interrupted move.
-    /// </summary>
+    /// <summary>Adds a numeric suffix if the group was quarantined before, but reuses the directory of an interrupted move.</summary>
     private static string ChooseDirectory(string path)
     {
         string candidate = path;

@@ -37,7 +37,6 @@ internal interface IGroupStorage : IDisposable
     /// <summary>Whether a flush fits on the disk. If not, it must wait: the Raft log still has the writes.</summary>
     bool HasSpaceToFlush => true;
 
-    /// <summary>Flushes the table's memtables to disk, and blocks until that is done.</summary>
     void Flush();
 
     /// <summary>Compacts the changelog, and merges small files.</summary>

@@ -62,7 +62,6 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
             }
             catch (TableClosedException) when (store != _current)
             {
-                // The store was replaced during the call; retry with the new one.
             }
         }
     }
@@ -91,12 +90,10 @@ internal sealed class ReplaceableStore(TableStore initial, Func<bool> isDiskLow)
             }
             catch (TableClosedException) when (store != _current)
             {
-                // The store was replaced during the call; retry with the new one.
             }
         }
     }
 
-    /// <summary>Switches to the given store and disposes the old one.</summary>
     /// <returns>The old store, which stays open until its last reader has finished.</returns>
     public TableStore Replace(TableStore next)
     {

@@ -62,8 +62,8 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         long last = oldTable.Revision;
         if (newTable.Epoch <= oldTable.Epoch || last == 0)
             return null;
-        // Binary search for the first revision at which the two copies differ. Invariant: same < that revision <= different, provided that
-        // both changelogs reach back that far.
+        // Binary search for the first revision at which the two copies differ. Invariant: lastSame < that revision <= firstDifferent,
+        // provided that both changelogs reach back that far.
         long lastSame = 0;
         long firstDifferent = Math.Min(last, newTable.Revision) + 1;
         while (firstDifferent - lastSame > 1)
@@ -106,19 +106,15 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// </summary>
     internal static bool ExistsIn(string directory) => File.Exists(Path.Combine(directory, FileName));
 
-    /// <summary>
-    /// Deletes <c>replaced.json</c> from a database directory. Used when the node crashed after writing that file but before replacing the
-    /// database.
-    /// </summary>
+    /// <summary>Used when the node crashed after writing the record but before replacing the database.</summary>
     internal static void Delete(string directory) => File.Delete(Path.Combine(directory, FileName));
 
-    /// <summary>Writes this record to a file and syncs it.</summary>
     /// <param name="directory">The directory of the database that is about to be replaced. The file is written there.</param>
     internal void Write(string directory) =>
         DurableFile.Replace(
             Path.Combine(directory, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
 
-    /// <summary>Reads <c>replaced.json</c> from a database directory. Returns null if the file is unreadable or malformed.</summary>
+    /// <summary>Returns null if the file is unreadable or malformed.</summary>
     internal static ReplacedHistory? Read(string directory)
     {
         try

@@ -9,7 +9,7 @@ using Regatta.Tables.Disks;
 
 namespace Regatta.Tables.State;
 
-/// <summary>The RocksDB storage of one table's Raft group. It can be replaced by a snapshot while it is being read.</summary>
+/// <summary>The database can be replaced by a snapshot while it is being read.</summary>
 internal sealed class RocksGroupStorage : IGroupStorage
 {
     // Flushing a small table frees little, so it is not worth a race for the last bytes with a program that is filling the disk.
@@ -28,10 +28,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
     private readonly List<TableStore> _oldStores = [];
     private UInt128 _currentCopyId;
 
-    /// <summary>
-    /// Whether the table might have old databases or downloaded snapshots on disk besides its current database. If not,
-    /// <c>RemoveObsolete</c> returns early, which saves two directory listings per table per second.
-    /// </summary>
+    /// <summary>While false, <c>RemoveObsolete</c> returns early, which saves two directory listings per table per second.</summary>
     private bool _mayHaveOtherCopies = true;
 
     private long _spaceReleasedAt;
@@ -134,9 +131,6 @@ internal sealed class RocksGroupStorage : IGroupStorage
         return true;
     });
 
-    /// <summary>
-    /// Creates a verified copy of the table in the given directory. See <see cref="TableStore.CreateVerifiedCheckpoint"/>.
-    /// </summary>
     public void Checkpoint(string directory) => _store.WithStore(store =>
     {
         if (!HasSpaceFor(store.MemtableBytes))
@@ -365,9 +359,7 @@ internal sealed class RocksGroupStorage : IGroupStorage
         }
     }
 
-    /// <summary>
-    /// Describes the revisions that are lost if the given database replaces the current one. Returns null if none are lost.
-    /// </summary>
+    /// <summary>Returns null if no revisions are lost.</summary>
     /// <remarks>
     /// Never returns null when the table is being erased from this site. The result is saved with the old database and marks it as
     /// replaced. Without that mark, the old database would look like a newer snapshot that awaits installation.

@@ -16,7 +16,6 @@ internal sealed record Written([property: Description("The table's revision afte
 /// <summary>The response to an application that accepts or rejects a revision of a staged release.</summary>
 internal sealed record Acknowledged([property: Description("The id of the release that the answer counts for; 0: none.")] long Release);
 
-/// <summary>A key with its metadata and optionally its value, as returned in a key listing or a watch event.</summary>
 internal sealed record Item(
     [property: Description("The key, if it is text.")] Utf8Text? Key,
     [property: Description("The key, if it is not text.")] ReadOnlyMemory<byte>? KeyBase64,

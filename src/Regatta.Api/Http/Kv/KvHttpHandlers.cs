@@ -15,7 +15,6 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>Translates the requests of the <see cref="KvHttpRoutes"/> to operations of the server, and the results to replies.</summary>
 internal sealed class KvHttpHandlers(
     ReadPipeline reads, LongPollReads blocking, PagedKeyListings listings, WritePipeline writes, ConditionalWrites conditional,
     LeaseOperations leases, WatchHub watches, ReleaseAckHandler acknowledgements, StalenessTrailers staleness,
@@ -95,7 +94,7 @@ internal sealed class KvHttpHandlers(
 
     public Task<KvHttpReply> DeleteAsync(KvHttpRequest request) => DeleteAsync(request, KeyRange.Single(request.GetKey()));
 
-    /// <summary>Deletes all keys with a prefix. Refuses an empty prefix, which usually comes from an unset shell variable.</summary>
+    /// <summary>Refuses an empty prefix, which usually comes from an unset shell variable.</summary>
     public Task<KvHttpReply> DeletePrefixAsync(KvHttpRequest request) =>
         request.GetBytes(HttpParameter.PrefixToDelete) is { Length: > 0 } prefix
             ? DeleteAsync(request, KeyRange.WithPrefix(prefix))

@@ -125,10 +125,7 @@ internal sealed class KvHttpRequest
         }
     }
 
-    /// <summary>
-    /// Suggests what to use instead of an unknown query parameter. Consul's parameters get specific hints, because users who come from
-    /// Consul are likely to try them.
-    /// </summary>
+    /// <summary>Consul's parameters get specific hints, because users who come from Consul are likely to try them.</summary>
     private static string GetUnknownParameterHint(KvHttpRoute route, string unknownName, IEnumerable<string> allowedNames) =>
         unknownName switch
         {

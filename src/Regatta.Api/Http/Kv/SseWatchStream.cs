@@ -28,10 +28,7 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
 
     private PipeWriter Output => http.Response.BodyWriter;
 
-    /// <summary>
-    /// Sends a final error event on a stream that has already started. The event has no id, so a reconnecting client resumes after the
-    /// previous event.
-    /// </summary>
+    /// <summary>The event has no id, so a reconnecting client resumes after the previous event.</summary>
     public static async Task SendErrorEventAsync(HttpContext http, Problem problem)
     {
         if (http.RequestAborted.IsCancellationRequested)
@@ -62,9 +59,7 @@ internal sealed class SseWatchStream(HttpContext http, WatchCommand.Create watch
         }
     }
 
-    /// <summary>
-    /// Writes one event. JSON escapes line breaks, so the data stays on one line and a stored value cannot inject an event.
-    /// </summary>
+    /// <summary>JSON escapes line breaks, so the data stays on one line and a stored value cannot inject an event.</summary>
     private static void Write(PipeWriter output, string fields, object data)
     {
         Encoding.UTF8.GetBytes($"{fields}\ndata: ", output);

@@ -54,7 +54,6 @@ internal sealed class ApplyAsRelease(CommandInvocation run, TableReleaseClient t
         bool IsManaged(ByteString key) => key.Span.StartsWith(folder.Prefix.Span) && !plan.IsIgnored(folder.RelativeKey(key));
     }
 
-    /// <summary>Asks for confirmation, writes the draft, and starts the release.</summary>
     /// <param name="writeDraft">Writes the planned changes to the draft, and returns the draft's revision.</param>
     /// <param name="wait">True to wait for the release to end, and to fail if it does not complete successfully.</param>
     public async Task RunAsync(

@@ -21,7 +21,6 @@ internal sealed class DiffPrinter(CommandInvocation run, KeyFolder folder)
 
     /// <param name="changes">The changes, in key order.</param>
     /// <param name="keysRead">Returns how far the comparison is. Called concurrently.</param>
-    /// <param name="token">Interrupts the comparison.</param>
     public async Task PrintAsync(IAsyncEnumerable<KeyDiff> changes, Func<long> keysRead, CancellationToken token)
     {
         await using IAsyncEnumerator<KeyDiff> enumerator = changes.GetAsyncEnumerator(token);

@@ -19,7 +19,7 @@ internal sealed class DirectorySyncWatch(
 
     private (CancellationTokenSource Stop, Task Running, Task Changed)? _activeWatch;
 
-    /// <summary>Starts a watch. The caller must stop any earlier watch first.</summary>
+    /// <summary>The caller must stop any earlier watch first.</summary>
     /// <returns>A task that completes at the first change, or when the watch ends.</returns>
     public Task StartAsync(CreateWatch request, CancellationToken token)
     {

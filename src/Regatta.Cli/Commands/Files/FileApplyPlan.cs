@@ -10,16 +10,13 @@ namespace Regatta.Cli.Commands.Files;
 /// <summary>
 /// The changes needed to make the keys under a prefix match a directory, or a YAML or JSON file. <c>apply</c> executes it.
 /// </summary>
-/// <param name="SourceKeys">All keys that the files define.</param>
 /// <param name="UserNotices">Messages that tell the user which keys and files the plan ignores.</param>
 internal sealed record FileApplyPlan(
     KeyFolderSnapshot BaseState, IReadOnlyCollection<ByteString> SourceKeys, KeyDiff[] Changes, List<string> UserNotices)
 {
     public const int MaxListedNames = 3;
 
-    /// <summary>
-    /// Tests whether a key, given without the folder's prefix, matches the ignore rules. --prune does not delete such keys.
-    /// </summary>
+    /// <summary>Takes a key without the folder's prefix. --prune does not delete ignored keys.</summary>
     public required Func<ByteString, bool> IsIgnored { get; init; }
 
     public static async Task<FileApplyPlan> CreateAsync(

@@ -5,7 +5,6 @@ using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>Selects the stored keys to compare with files, and describes the others.</summary>
-/// <param name="folder">The folder of the keys.</param>
 /// <param name="isIgnored">Whether a key, without the folder's prefix, matches the ignore rules.</param>
 internal sealed class FileDiffKeyFilter(KeyFolder folder, Func<ByteString, bool> isIgnored)
 {

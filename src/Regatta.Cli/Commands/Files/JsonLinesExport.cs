@@ -49,9 +49,7 @@ internal static class JsonLinesExport
 
         public long RecordCount => Interlocked.Read(ref _recordCount);
 
-        /// <summary>
-        /// The number of leased keys that were skipped. They are not exported because their imported copies would never expire.
-        /// </summary>
+        /// <summary>Leased keys are not exported, because their imported copies would never expire.</summary>
         public long SkippedLeasedKeyCount { get; private set; }
 
         public ulong Revision { get; private set; }

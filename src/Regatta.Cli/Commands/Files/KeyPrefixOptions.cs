@@ -6,7 +6,6 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary>The options that select the keys for <c>apply</c>, <c>diff</c>, <c>export</c> and <c>sync</c>.</summary>
 internal sealed class KeyPrefixOptions
 {
     private readonly ValueOption<string?> _prefixOption = new(

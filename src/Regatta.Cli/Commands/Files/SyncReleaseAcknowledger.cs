@@ -15,7 +15,6 @@ internal sealed class SyncReleaseAcknowledger(RegattaClient client, string table
     /// </summary>
     private AcknowledgeRequest? _ackToResend;
 
-    /// <summary>Reports to the node that the application has accepted the revision.</summary>
     /// <returns>Null if the report was not delivered. <see cref="ResendAsync"/> retries a report that failed.</returns>
     public Task<AcknowledgeResponse?> ReportAcceptedAsync(ulong revision, CancellationToken token)
     {
@@ -44,7 +43,6 @@ internal sealed class SyncReleaseAcknowledger(RegattaClient client, string table
         }
     }
 
-    /// <summary>Reports to the node that the application has rejected the revision.</summary>
     /// <exception cref="RegattaException">The rejection was not stored.</exception>
     public async Task ReportRejectedAsync(ulong revision, string reason, CancellationToken token)
     {
@@ -53,10 +51,7 @@ internal sealed class SyncReleaseAcknowledger(RegattaClient client, string table
             await client.Releases.AcknowledgeAsync(new AcknowledgeRequest(request) { Rejected = true, Reason = reason }, token);
     }
 
-    /// <summary>
-    /// Creates the request with which the application accepts or rejects a revision. Returns null for revision 0, which means that the
-    /// table was never written and so has no releases.
-    /// </summary>
+    /// <summary>Returns null for revision 0, which means that the table was never written and so has no releases.</summary>
     private AcknowledgeRequest? CreateRequest(ulong revision) =>
         revision == 0 ? null : new() { Table = table, Revision = (long)revision, Application = application };
 }

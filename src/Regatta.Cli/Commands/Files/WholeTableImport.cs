@@ -35,8 +35,6 @@ internal sealed record WholeTableImport(
     }
 
     /// <summary>Protects the table from an input that was cut short, which looks valid.</summary>
-    /// <param name="deleteCount">The number of keys that the import would remove.</param>
-    /// <param name="keyCount">The number of keys that the table has now.</param>
     public void ThrowIfTooManyDeletes(long deleteCount, long keyCount)
     {
         if (deleteCount * 100 > keyCount * MaxDeletePercent)

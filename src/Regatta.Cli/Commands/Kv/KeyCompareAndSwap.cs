@@ -8,7 +8,6 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary>Reads one key, and writes it only if nobody has changed it in the meantime (compare-and-swap).</summary>
 internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) : IDisposable
 {
     // Always use a session, so that the write fails if the table is recreated after the read. Comparing revisions is not enough, because
@@ -17,7 +16,7 @@ internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) :
 
     public string DisplayKey => ByteEscaping.Escape(key.Span);
 
-    /// <summary>Reads the key's latest value from the leader site. This is the first step of the compare-and-swap.</summary>
+    /// <summary>Reads the key's latest value from the leader site.</summary>
     /// <returns>The key-value pair, or null if the key does not exist.</returns>
     /// <exception cref="CommandException">The key is attached to a lease, and writing it would detach it.</exception>
     public async Task<KeyValue?> ReadAsync(CancellationToken token)
@@ -31,7 +30,6 @@ internal sealed class KeyCompareAndSwap(CommandInvocation run, ByteString key) :
             : reply.Kvs.FirstOrDefault();
     }
 
-    /// <summary>Writes the value if the key has the expected mod revision.</summary>
     /// <param name="modRevision">The expected mod revision, or 0 if the key must not exist.</param>
     /// <exception cref="CommandException">The key's mod revision does not match.</exception>
     public async Task<WriteResultPrinter> WriteAsync(long modRevision, ByteString value, bool prevKv, CancellationToken token)

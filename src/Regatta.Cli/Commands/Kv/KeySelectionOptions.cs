@@ -5,7 +5,6 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary>The arguments and options that select keys for <c>kv get</c>, <c>del</c> and <c>watch</c>.</summary>
 internal sealed class KeySelectionOptions
 {
     private readonly Positional<string?> _keyArgument =

@@ -5,7 +5,6 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary>Reads a range of keys from a node page by page and prints it.</summary>
 internal static class RangePrinter
 {
     /// <summary>Prints the range, and returns the number of keys found.</summary>

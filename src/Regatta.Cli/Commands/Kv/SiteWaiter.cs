@@ -26,8 +26,7 @@ internal sealed class SiteWaiter
     }
 
     /// <summary>
-    /// Validates the options. Call this before the write, so that a mistyped site name or a missing permission fails the command before it
-    /// changes anything.
+    /// Call this before the write, so that a mistyped site name or a missing permission fails the command before it changes anything.
     /// </summary>
     public async Task ValidateOptionsAsync(CommandInvocation run, CancellationToken token)
     {

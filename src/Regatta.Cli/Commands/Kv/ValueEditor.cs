@@ -50,16 +50,13 @@ internal static class ValueEditor
         }
     }
 
-    /// <summary>
-    /// Returns the name of the temporary file. It has the same extension as the key, so that the editor picks the right syntax
-    /// highlighting.
-    /// </summary>
+    /// <summary>Keeps the key's extension, so that the editor picks the right syntax highlighting.</summary>
     private static string GetTempFileName(string key) =>
         Path.GetExtension(key) is { Length: > 1 and < 16 } extension && extension.Skip(1).All(char.IsAsciiLetterOrDigit)
             ? "value" + extension
             : "value.txt";
 
-    /// <summary>Reads the edited file. Drops the final newline that most editors add, unless the original value ended with one.</summary>
+    /// <summary>Drops the final newline that most editors add, unless the original value ended with one.</summary>
     private static ByteString ReadEditedValue(string file, ByteString oldValue)
     {
         ReadOnlySpan<byte> text = File.Exists(file) ? File.ReadAllBytes(file) : oldValue.Span;

@@ -7,9 +7,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary>
-/// Defines <c>regatta release</c> and its subcommands <c>init</c> and <c>remove</c>, which turn staged releases on and off.
-/// </summary>
 internal static class ReleaseCommands
 {
     public static Command Create(CommonCliOptions common) =>

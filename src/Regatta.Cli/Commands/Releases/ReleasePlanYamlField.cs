@@ -7,7 +7,6 @@ using Regatta.Cli.Settings;
 namespace Regatta.Cli.Commands.Releases;
 
 /// <summary>A value in a plan file. Reading it as the wrong type throws a <see cref="CommandException"/> with the file and line.</summary>
-/// <param name="Name">The name of the value in error messages.</param>
 internal sealed record ReleasePlanYamlField(string Name, ConfigElement Node)
 {
     public uint Line => (uint)Node.Line;

@@ -6,7 +6,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary><c>regatta release start</c> and <c>rollback</c>. Both show their changes for review before making them.</summary>
 internal static class ReleaseStartCommands
 {
     public static Command BuildStart(CommonCliOptions common)

@@ -62,7 +62,6 @@ internal static class ReleaseStatusCommands
 
     private static string? NullIfEmpty(string text) => text.Length > 0 ? text : null;
 
-    /// <summary>Whether the latest release was aborted and the draft no longer has any unreleased changes.</summary>
     private static async Task<bool> IsAbortedAndResetAsync(TableReleaseClient table, ReleaseStatus status, CancellationToken token)
     {
         try

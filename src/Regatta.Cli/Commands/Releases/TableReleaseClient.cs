@@ -18,9 +18,6 @@ internal sealed record ReleaseChanges(IReadOnlyList<KeyDiff> Changes, IReadOnlyL
         .Concat(Summary.Violations.Select(static text => "guard violated: " + text)).Select(KeyFileTree.EscapeForDisplay);
 }
 
-/// <summary>
-/// Helpers for commands that work on a staged table. They call the release API and build commands to suggest to the user.
-/// </summary>
 internal sealed class TableReleaseClient(CommandInvocation run, string name)
 {
     private const string DraftSuffix = "@draft";
@@ -86,7 +83,6 @@ internal sealed class TableReleaseClient(CommandInvocation run, string name)
     public CommandException DraftChangedError() =>
         new(ExitCode.Failed, $"{DraftTableName} changed while it was being read", "run the command again");
 
-    /// <summary>Shows a release that is about to start, and asks for confirmation if <paramref name="prompt"/> is set.</summary>
     /// <returns>False for a dry run.</returns>
     public Task<bool> ShowAndConfirmAsync(
         ConfirmationPrompt confirmation, ReleaseStatus status, IReadOnlyList<KeyDiff> changes, IEnumerable<string> notes, bool prompt,

@@ -45,9 +45,7 @@ internal sealed partial class IssuerKeyCache(
     private long _refreshRequestedAt;
     private StoredIssuer? _persisted;
 
-    /// <summary>
-    /// The issuer's keys, or null if this node has never fetched them. The object is replaced only when its content changes.
-    /// </summary>
+    /// <summary>Null if this node has never fetched the keys. The object is replaced only when its content changes.</summary>
     public IssuerSigningKeys? Current => _current;
 
     public string? LastError => _lastError;

@@ -29,10 +29,7 @@ public sealed class OidcIssuerClient(HttpMessageHandler handler) : HttpMessageIn
     public static bool IsSecure(string? url) => Uri.TryCreate(url, UriKind.Absolute, out Uri? parsed)
         && (parsed.Scheme == Uri.UriSchemeHttps || (parsed.Scheme == Uri.UriSchemeHttp && HostPort.IsLoopback(parsed.Host)));
 
-    /// <summary>
-    /// Returns the scopes to request so that the ID token contains the user's name and groups. Omits optional scopes that the issuer does
-    /// not advertise, because some issuers reject unknown scopes.
-    /// </summary>
+    /// <summary>Omits optional scopes that the issuer does not advertise, because some issuers reject unknown scopes.</summary>
     public static IEnumerable<string> SelectScopes(OpenIdConnectConfiguration metadata) =>
         metadata.ScopesSupported.Intersect(["profile", "email", "groups"]).Prepend("openid");
 

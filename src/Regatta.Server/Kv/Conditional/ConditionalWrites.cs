@@ -9,20 +9,14 @@ using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Server.Kv.Conditional;
 
-/// <summary>
-/// The precondition of a conditional write: whether the key must exist, and optionally which versions of it are acceptable.
-/// </summary>
 /// <param name="ETags">The acceptable versions, as ETags (see <see cref="RecordETag"/>). Null accepts any version.</param>
 internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? ETags = null);
 
 /// <summary>Puts or deletes one key only if it is in the expected state. Thread-safe.</summary>
 internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, WritePipeline writes, LeaseOperations leases)
 {
-    /// <summary>Executes a put or delete if the key meets the condition.</summary>
     /// <param name="ttl">For a put, the key's time to live in seconds, or 0 if the key should not expire.</param>
-    /// <exception cref="ServerException">
-    /// The condition is not met (<see cref="ErrorKind.ConditionFailed"/>), or the write failed.
-    /// </exception>
+    /// <exception cref="ServerException"><see cref="ErrorKind.ConditionFailed"/>, or the write failed.</exception>
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TxnOp operation, KeyCondition condition, long ttl)
     {
         // A missing key has mod revision 0.

@@ -11,9 +11,7 @@ namespace Regatta.Server.Kv.Conditional;
 /// </summary>
 internal sealed class LongPollReads(ReadPipeline reads, WatchHub watches, TimeProvider time)
 {
-    /// <summary>
-    /// Waits until the query's result differs from what the client has, and returns it. On timeout, returns the current result.
-    /// </summary>
+    /// <summary>On timeout, returns the current result.</summary>
     /// <param name="isUnchanged">Returns true if the client already has the given result.</param>
     /// <param name="maxWait">The maximum time to wait. The wait ends early if the table is replaced.</param>
     public async Task<ReadResult> ReadAsync(

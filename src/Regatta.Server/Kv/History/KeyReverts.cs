@@ -11,9 +11,7 @@ using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Server.Kv.History;
 
-/// <summary>
-/// Reverts one key to an earlier value. The revert is an ordinary conditional write, so it works at any site. Thread-safe.
-/// </summary>
+/// <summary>Reverts one key with an ordinary conditional write, so it works at any site. Thread-safe.</summary>
 internal sealed class KeyReverts(
     Authorizer access, ReadPipeline reads, WritePipeline writes, TableHistory history, ServedTables tables, TimeProvider time)
 {
@@ -32,7 +30,7 @@ internal sealed class KeyReverts(
     {
         if (state is DiffTarget.OtherTable)
             throw ServerError.Invalid("a single key cannot be reverted to match another table; give a revision or a time").ToException();
-        // The values stay in memory during the later steps. Authorize first, so that a stranger cannot reserve memory.
+        // The values stay in memory during the later steps. Authorize first, so that an unauthorized caller cannot reserve memory.
         access.Authorize(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeyRange.Single(key)));
         await call.ReplyMemory.ReserveForReadAsync(call.Cancellation);
         // Use a session, so that the later steps fail if the table is recreated in between and its revisions are no longer comparable.
@@ -69,9 +67,7 @@ internal sealed class KeyReverts(
         return (read.Header, new TableDifference(revision, earlier.Revision, difference.Differs ? [difference] : [], SkippedCount: 0));
     }
 
-    /// <summary>
-    /// Reverts the key to the earlier state that <see cref="CompareAsync"/> finds. Writes nothing if the key changes in the meantime.
-    /// </summary>
+    /// <summary>Writes nothing if the key changes in the meantime.</summary>
     public async Task<(ReplyHeader Header, TableDifference Reverted)> RevertAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, DiffTarget? state, long? previewRevision)
     {
@@ -94,10 +90,7 @@ internal sealed class KeyReverts(
             : throw KeyChangedError.ToException(WriteOutcome.NotApplied);
     }
 
-    /// <summary>
-    /// Finds the version of the key to revert to. That is the version it had at the revision or time given by <c>state</c>, or its second
-    /// newest version if <c>state</c> is null. Ignores changes after <paramref name="revision"/>.
-    /// </summary>
+    /// <summary>Takes the second newest version if <c>state</c> is null. Ignores changes after <c>revision</c>.</summary>
     private static async Task<KeyChange> FindVersionAsync(
         IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> pages, DiffTarget? state, long revision, long? previewRevision)
     {

@@ -9,10 +9,7 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Kv.History;
 
-/// <summary>
-/// Lists a table's revisions one page at a time, limiting the size of each page and the work to build it. Does not check access rights.
-/// Thread-safe.
-/// </summary>
+/// <summary>Limits the size of each page and the work to build it. Does not check access rights. Thread-safe.</summary>
 internal sealed class RevisionLogPager(TableCatalogue catalogue, ReadScheduler scheduler, CallDeadlinePool deadlines)
 {
     private const uint MaxEntriesPerPage = 1000;

@@ -5,10 +5,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Kv.History;
 
-/// <summary>A key that differs between a table's current state and an earlier one, with its record in each.</summary>
-/// <param name="Current">
-/// The current record, or null if the key does not exist now. Its value is empty unless values were requested.
-/// </param>
+/// <param name="Current">Null if the key does not exist now. Its value is empty unless values were requested.</param>
 /// <param name="Earlier">The earlier record, or null if the key did not exist then.</param>
 internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Current, KeyRecord? Earlier)
 {
@@ -24,12 +21,9 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
     public bool IsLeased => Current is { Header.Lease: not 0 } || Earlier is { Header.Lease: not 0 };
 }
 
-/// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
 /// <param name="CurrentRevision">The table's revision at the time of the comparison.</param>
 /// <param name="EarlierRevision">The earlier revision, or 0 if the table was compared with another table.</param>
-/// <param name="SkippedCount">
-/// The number of differing keys that were left out of <c>Keys</c> because they have a lease in either state.
-/// </param>
+/// <param name="SkippedCount">The differing keys that were left out because they have a lease in either state.</param>
 internal sealed record TableDifference(long CurrentRevision, long EarlierRevision, IReadOnlyList<KeyDifference> Keys, int SkippedCount);
 
 internal enum ComparisonMode
@@ -51,9 +45,7 @@ internal sealed class TableDiffer(ReadScheduler scheduler, ServerOptions options
     private const int MaxDifferingKeys = 100_000;
     private const int PageBytes = 1 << 20;
 
-    /// <summary>
-    /// Maximum total size of the changed keys. All of them are held in memory, even those whose values turn out to be equal.
-    /// </summary>
+    /// <summary>All changed keys are held in memory, even those whose values turn out to be equal.</summary>
     private long MaxTotalKeyBytes => Math.Min(128 << 20, options.HeapBytes / 12);
 
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>

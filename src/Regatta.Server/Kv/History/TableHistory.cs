@@ -17,12 +17,10 @@ using TableLogResponse = Regatta.Protocol.V1Ext.TableLogResponse;
 
 namespace Regatta.Server.Kv.History;
 
-/// <summary>Names the state that a table is compared with or reverted to: a revision, a time, or the content of another table.</summary>
 internal abstract record DiffTarget
 {
     public sealed record AtRevision(long Revision) : DiffTarget;
 
-    /// <summary>The table's state at a wall-clock time.</summary>
     /// <param name="UnixTimeMs">Unix time in milliseconds.</param>
     public sealed record AtTime(long UnixTimeMs) : DiffTarget;
 
@@ -30,10 +28,7 @@ internal abstract record DiffTarget
     public sealed record OtherTable(string Name) : DiffTarget;
 }
 
-/// <summary>
-/// Compares a table with an earlier state, or reverts the table to that state. Also lists the change history of a table or of a single key.
-/// Thread-safe.
-/// </summary>
+/// <summary>Compares a table with an earlier state, reverts it, and lists its history. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, INodeAdminClient site, WriteGate gate, TableDiffer comparison, ReadScheduler scheduler,
     WriteOriginStamper origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlinePool deadlines, TimeProvider time,
@@ -184,9 +179,7 @@ internal sealed class TableHistory(
         await readOnly.ThrowIfReadOnlyAsync(tables.Get(name), deadline);
     }
 
-    /// <summary>
-    /// Builds the transaction that reverts the keys. It applies only if none of them has changed since the differences were computed.
-    /// </summary>
+    /// <summary>The transaction applies only if no key has changed since the differences were computed.</summary>
     public static TxnCommand CreateRevertTxn(IReadOnlyList<KeyDifference> keys) => new(
         [.. keys.Select(static entry => new Compare(
             KeyRange.Single(entry.Key), CompareOperator.Equal, CompareTarget.ModRevision, default,
@@ -203,10 +196,7 @@ internal sealed class TableHistory(
         ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
         : [RequiredAccess.ReadAll(table.ToStringUtf8())];
 
-    /// <summary>
-    /// Runs a read barrier and returns the table to read from. For a staged table, returns the table that stores the content of this site's
-    /// ring.
-    /// </summary>
+    /// <summary>Runs a read barrier. For a staged table, returns this site's ring table.</summary>
     private async Task<ServedTable> GetFreshSourceAsync(Call call, ServedTable table)
     {
         using CallDeadline deadline = deadlines.Start(call);

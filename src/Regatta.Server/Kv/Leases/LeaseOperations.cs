@@ -14,8 +14,8 @@ using Regatta.Server.Sites.Routing;
 namespace Regatta.Server.Kv.Leases;
 
 /// <summary>
-/// Serves the clients' lease calls (grant, revoke, renew, inspect, list), from any API and at any site. Granting and revoking are writes.
-/// The <see cref="Lessor"/> on the table's Raft leader at the leader site tracks expiry. Times are in seconds. Thread-safe.
+/// Granting and revoking are writes. The <see cref="Lessor"/> on the table's Raft leader at the leader site tracks expiry. Times are in
+/// seconds. Thread-safe.
 /// </summary>
 internal sealed class LeaseOperations(
     Authorizer access, WritePipeline writes, SessionConsistency sessions, LeaderSiteRouter router, ILeaderSiteForwarder leaderSite,
@@ -33,7 +33,6 @@ internal sealed class LeaseOperations(
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Grants a lease, and returns its id and actual TTL.</summary>
     /// <param name="id">The lease id, or 0 to choose a random id.</param>
     /// <param name="ttl">The TTL in seconds. Values below 2 are raised to 2.</param>
     public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(Call call, ByteString table, long id, long ttl)
@@ -58,7 +57,6 @@ internal sealed class LeaseOperations(
         }
     }
 
-    /// <summary>Ends a lease and deletes its keys.</summary>
     public async Task<ReplyHeader> RevokeAsync(Call call, ByteString table, long id) =>
         (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, Term: 0, GrantIndex: 0))).Header;
 
@@ -80,7 +78,6 @@ internal sealed class LeaseOperations(
             call, table, condition is { } compare ? Commands.ConditionalTxn(compare, leased) : Commands.Put(leased));
     }
 
-    /// <summary>Renews leases, resetting each to its full TTL.</summary>
     /// <param name="ids">The lease ids. Must not be empty.</param>
     /// <param name="cancellationToken">Cancel this token to stop waiting for the table's Raft leader before the call's deadline.</param>
     public async Task<LeaseRenewals> RenewAsync(
@@ -215,11 +212,7 @@ internal sealed class LeaseOperations(
             deadline => forward(router.PrepareForwardedCall(call, table), deadline));
     }
 
-    /// <summary>
-    /// Gets the remaining time of each lease from the table's Raft leader, retrying until the deadline. See
-    /// <see cref="Lessor.GetRemainingAsync"/>.
-    /// </summary>
-    /// <param name="renews">Whether to reset the leases to their full TTL first.</param>
+    /// <summary>Asks the table's Raft leader, retrying until the deadline.</summary>
     private async Task<TimeSpan[]> GetRemainingAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
     {
         NodeRequest request = new()
@@ -240,7 +233,7 @@ internal sealed class LeaseOperations(
                     return [.. response.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
                 await waiter.WaitAsync(leader == 0 ? ChangeWaiter.FallbackPollInterval : RetryDelay, time, deadline);
                 deadline.ThrowIfCancellationRequested();
-                // Stop retrying if this site is no longer the leader site, because no node here could answer. Writable throws in that case.
+                // Stop retrying if this site is no longer the leader site, because no node here could answer.
                 gate.ThrowUnlessWritable(table);
             }
         }

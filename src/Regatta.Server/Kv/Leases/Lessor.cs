@@ -69,10 +69,7 @@ internal sealed partial class Lessor(
     }
 
     /// <summary>Returns the remaining time of each lease. Works only on the table's Raft leader.</summary>
-    /// <param name="renews">Whether to reset the leases to their full TTL first.</param>
-    /// <returns>
-    /// One duration per lease, which is zero if the lease does not exist or cannot be renewed. Null if this node is not the table's leader.
-    /// </returns>
+    /// <returns>Zero for a lease that does not exist or cannot be renewed. Null if this node is not the table's leader.</returns>
     public async Task<TimeSpan[]?> GetRemainingAsync(
         ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
     {
@@ -89,10 +86,7 @@ internal sealed partial class Lessor(
     private bool HasFewTablesWithoutLeases() =>
         tables.Snapshot.Tables is { Count: <= IdleTablesPerCheck } all && all.All(static table => table.Group.Reader.LeaseChangeCount == 0);
 
-    /// <summary>
-    /// Returns the tables to check for expired leases now. Tables with lease timers on this node are always included. The others take
-    /// turns, so that idle tables cost little.
-    /// </summary>
+    /// <summary>Tables with lease timers on this node are always included. The others take turns, so that they cost little.</summary>
     private HashSet<ServedTable> GetTablesToCheck()
     {
         (KeyValuePair<long, LeaseTimers>[] timed, ServedTableSet served) = (_timers.ToArray(), tables.Snapshot);
@@ -144,9 +138,7 @@ internal sealed partial class Lessor(
             timers.CancelRevocation(id);
     }
 
-    /// <summary>
-    /// Returns the table's lease timers for the current Raft term. Null if this node is not the leader or the table is not writable.
-    /// </summary>
+    /// <summary>The timers of the current Raft term. Null if this node is not the leader or the table is not writable.</summary>
     private async Task<LeaseTimers?> GetTimersAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
@@ -183,7 +175,7 @@ internal sealed partial class Lessor(
 
         public long Term => term;
 
-        /// <summary>Synchronizes the timers with the table's leases. The timers of new leases start now.</summary>
+        /// <summary>The timers of new leases start now.</summary>
         public void Sync(ITableReader reader)
         {
             lock (_gate)
@@ -195,7 +187,7 @@ internal sealed partial class Lessor(
                 Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
                 foreach (TableLease lease in stored.Values)
                 {
-                    // Start a timer for each new lease. Ids can be reused, so also compare Granted, the Raft index of the grant.
+                    // Ids can be reused, so also compare the Raft index of the grant.
                     if (!_leases.TryGetValue(lease.Id, out LeaseTimer existing) || existing.GrantIndex != lease.GrantIndex)
                         _leases[lease.Id] = new LeaseTimer(lease.GrantIndex, TimeSpan.FromSeconds(lease.Ttl), now, IsRevoking: false);
                 }
@@ -206,7 +198,6 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <summary>Returns a lease's remaining time, optionally renewing the lease first.</summary>
         /// <param name="renewedAt">The timestamp from which to restart the lease's TTL, or null to leave the lease unchanged.</param>
         /// <returns>Zero if the lease does not exist, is being revoked, or cannot be renewed.</returns>
         public TimeSpan GetRemaining(long id, long? renewedAt)
@@ -260,7 +251,6 @@ internal sealed partial class Lessor(
         }
     }
 
-    /// <summary>The timer of one lease: its TTL, when it was last started, and whether the lease is being revoked.</summary>
     /// <param name="GrantIndex">The index of the Raft entry that granted the lease; it distinguishes leases that reuse an id.</param>
     /// <param name="StartedAt">When the TTL last started to run, as a timestamp of the monotonic clock.</param>
     private readonly record struct LeaseTimer(long GrantIndex, TimeSpan Ttl, long StartedAt, bool IsRevoking);

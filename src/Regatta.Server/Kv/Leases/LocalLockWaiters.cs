@@ -56,7 +56,6 @@ internal sealed class LocalLockWaiters
             return queue.Min == waiter ? null : queue.GetViewBetween(queue.Min, waiter with { Sequence = waiter.Sequence - 1 }).Max;
     }
 
-    /// <summary>A caller that waits for a lock or election. Waiters are ordered by the create revision of their keys.</summary>
     /// <param name="Sequence">A sequence number that breaks ties between callers that use the same key.</param>
     private sealed record LockWaiter(long CreateRevision, long Sequence)
     {

@@ -97,7 +97,6 @@ internal sealed class LockAndElectionQueue(
         }
     }
 
-    /// <summary>Returns the first key in a queue (the lock holder or election leader), or null if the queue is empty.</summary>
     public async Task<(ReplyHeader Header, KeyRecord? First)> GetHolderAsync(Call call, ByteString table, ByteString name)
     {
         ReadResult read =
@@ -105,10 +104,7 @@ internal sealed class LockAndElectionQueue(
         return (read.Header, read.Page!.Records.FirstOrDefault());
     }
 
-    /// <summary>
-    /// Yields the queue's first key (the lock holder or election leader), then yields an update whenever the holder or its value changes.
-    /// Runs until the call ends.
-    /// </summary>
+    /// <summary>Yields the holder's key, and yields again whenever the holder or its value changes, until the call ends.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
@@ -133,7 +129,6 @@ internal sealed class LockAndElectionQueue(
         }
     }
 
-    /// <summary>Changes the value of the caller's key.</summary>
     /// <returns>The reply header, or null if the key has been deleted or now belongs to another caller.</returns>
     public async Task<ReplyHeader?> ProclaimAsync(Call call, ByteString table, LockQueueEntry entry, ReadOnlyMemory<byte> value)
     {
@@ -162,9 +157,7 @@ internal sealed class LockAndElectionQueue(
         return (result.Header, (TxnResult)result.Result);
     }
 
-    /// <summary>
-    /// Deletes the key of a failed call. If left in the queue, the key would block other waiters as long as its lease is renewed.
-    /// </summary>
+    /// <summary>Deletes the key of a failed call, which would block other waiters as long as its lease is renewed.</summary>
     private async Task CleanUpAsync(Call call, ByteString table, LockQueueEntry entry)
     {
         call.IsCleaningUp = true;
@@ -184,7 +177,6 @@ internal sealed class LockAndElectionQueue(
         }
     }
 
-    /// <summary>Waits for a deletion of the key after the given revision.</summary>
     /// <returns>False if the watch ended early, in which case the key might still exist.</returns>
     private async Task<bool> WaitForDeletionAsync(
         ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)

@@ -10,8 +10,8 @@ using AccessRule = Regatta.Server.Access.AccessRule;
 namespace Regatta.Server.Kv.Quotas;
 
 /// <summary>
-/// Sets and lists quotas. Changing a quota requires the admin right on all tables. A table's quota protects the other tables, so the
-/// administrator of just that table must not be able to raise it. Thread-safe.
+/// Changing a quota requires the admin right on all tables. A table's quota protects the other tables, so the administrator of just that
+/// table must not be able to raise it. Thread-safe.
 /// </summary>
 internal sealed class QuotaAdmin(
     Authorizer access, TableCatalogue catalogue, ServedTables served, WriteGate gate, QuotaCache quotas, TableSizeMonitor sizes,

@@ -21,7 +21,7 @@ internal sealed class QuotaCheck(
 
     public long RateRefusals => Volatile.Read(ref _rateRefusals);
 
-    /// <summary>Checks a write against the rate and size quotas. Costs only a few volatile reads if there are no quotas.</summary>
+    /// <summary>Costs only a few volatile reads if there are no quotas.</summary>
     /// <returns>The write's reservation of quota space, if any. Dispose it when the proposal has completed.</returns>
     /// <exception cref="ServerException">The write exceeds a quota.</exception>
     public ValueTask<IDisposable?> AdmitAsync(Call call, ServedTable table, TableCommand command, CallDeadline deadline)
@@ -39,10 +39,7 @@ internal sealed class QuotaCheck(
             : AdmitNearLimitAsync(table, command, deadline);
     }
 
-    /// <summary>
-    /// The slow path for a write that appears to exceed the size quota. Runs read barriers and checks again, because this node might not
-    /// have seen a recent deletion or quota increase yet.
-    /// </summary>
+    /// <summary>Checks again after read barriers, because this node might have missed a recent deletion or quota increase.</summary>
     private async ValueTask<IDisposable?> AdmitNearLimitAsync(ServedTable table, TableCommand command, CallDeadline deadline)
     {
         await table.Group.BarrierBeforeWriteAsync(deadline);
@@ -65,7 +62,6 @@ internal sealed class QuotaCheck(
             throw TableFullError("the new content", "import less", table, maxBytes);
     }
 
-    /// <summary>Charges one write to the caller's write rate.</summary>
     /// <returns>Zero if the write is accepted. Otherwise, how long to wait before the next attempt.</returns>
     public TimeSpan ChargeRate(Call call, long bytes) => ChargeRate(quotas.Current, access.GetCaller(call).Name, bytes);
 

@@ -38,7 +38,6 @@ internal sealed record QuotaSet(ImmutableSortedDictionary<string, SizeRecord> Si
     };
 }
 
-/// <summary>Reads and writes the quotas in the catalogue. They are JSON, like its other records.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
 [JsonSerializable(typeof(SizeRecord))]
 [JsonSerializable(typeof(RateRecord))]

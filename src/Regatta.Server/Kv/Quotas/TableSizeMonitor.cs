@@ -19,9 +19,7 @@ internal sealed partial class TableSizeMonitor(
     private readonly ConcurrentDictionary<ServedTable, TableSizeTracker> _sizes = new();
     private readonly Lock _startGate = new();
 
-    /// <summary>
-    /// Returns the table's size tracker, creating it if necessary. For a small table, the initial scan finishes before this returns.
-    /// </summary>
+    /// <summary>For a small table, the initial scan finishes before this returns.</summary>
     public TableSizeTracker GetOrStart(ServedTable table)
     {
         if (Find(table) is { } size)
@@ -37,10 +35,6 @@ internal sealed partial class TableSizeMonitor(
     /// <returns>A task that completes when the initial scans of those tables have finished.</returns>
     public Task MeasureAsync() => Task.WhenAll([.. GetMeasuredTables().Select(table => GetOrStart(table).InitialScan)]);
 
-    /// <summary>
-    /// Keeps the set of measured tables up to date, until cancelled. A table is measured while it has a size quota and this site is the
-    /// leader site.
-    /// </summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync(UpdateAsync, [served.TablesPublished], time, logger, stopping);
@@ -80,9 +74,7 @@ internal sealed partial class TableSizeMonitor(
         return table is { IsInitialSyncDone: true, Group.Fault: null } ? table : null;
     }
 
-    /// <summary>
-    /// Returns the table's size tracker, or null if it has no valid one, for example after a snapshot has replaced its store.
-    /// </summary>
+    /// <summary>Null if the table has no valid tracker, for example after a snapshot has replaced its store.</summary>
     private TableSizeTracker? Find(ServedTable table) =>
         _sizes.TryGetValue(table, out TableSizeTracker? size) && !size.Counter.IsInvalid && table.Group.Reader.Size == size.Counter
             ? size

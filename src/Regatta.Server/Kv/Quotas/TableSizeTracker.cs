@@ -19,7 +19,6 @@ internal sealed class TableSizeTracker(TableSizeCounter counter, Task scan)
     /// <summary>The table's size in bytes, or null if it is not known yet.</summary>
     public long? Bytes => scan.IsCompleted && !counter.IsInvalid ? counter.Bytes : null;
 
-    /// <summary>Reserves part of the table's quota for a write in flight.</summary>
     /// <returns>The reservation, or null if the write would exceed the quota.</returns>
     public IDisposable? TryReserve(WriteGrowth growth, long maxBytes)
     {

@@ -3,9 +3,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Kv.Quotas;
 
-/// <summary>
-/// Upper bounds on how many bytes a write adds to a table. For a transaction, they hold for both branches. <c>Net &lt;= Added</c>.
-/// </summary>
+/// <summary>Upper bounds, which hold for both branches of a transaction. <c>NetBytes &lt;= AddedBytes</c>.</summary>
 /// <param name="AddedBytes">The bytes added by creating keys and by making values longer.</param>
 /// <param name="NetBytes">
 /// <c>AddedBytes</c> minus the bytes that the write frees. Range deletes are ignored, because measuring them needs a scan.
@@ -23,9 +21,6 @@ internal readonly record struct WriteGrowth(long AddedBytes, long NetBytes)
         _ => 0,
     };
 
-    /// <summary>
-    /// Computes how many bytes a put or transaction can add to the table, allowing for the records that it would replace.
-    /// </summary>
     public static WriteGrowth Estimate(TableCommand command, ITableReader table)
     {
         if (command is PutCommand put)

@@ -15,10 +15,7 @@ internal sealed class WriteRateLimiter(TimeProvider time)
     private readonly Lock _gate = new();
     private double _sweptAtSeconds;
 
-    /// <summary>
-    /// Charges a write against an identity's rate limit, or refuses it if the identity is over the limit. Earlier usage is forgotten when
-    /// the configured limit changes.
-    /// </summary>
+    /// <summary>Earlier usage is forgotten when the configured limit changes.</summary>
     /// <returns>Zero if the write is accepted. Otherwise, how long the client must wait before retrying.</returns>
     public TimeSpan Charge(string identity, RateRecord rate, long bytes)
     {
@@ -41,10 +38,7 @@ internal sealed class WriteRateLimiter(TimeProvider time)
 
     private static double DrainSeconds(long amount, long perSecond) => perSecond == 0 ? 0 : (double)amount / perSecond;
 
-    /// <summary>
-    /// Forgets the identities whose past writes no longer count against their rate limits. Otherwise memory would grow with every new
-    /// identity.
-    /// </summary>
+    /// <summary>Drops the empty buckets. Otherwise memory would grow with every new identity.</summary>
     private void Sweep(double now)
     {
         _sweptAtSeconds = now;
@@ -55,10 +49,7 @@ internal sealed class WriteRateLimiter(TimeProvider time)
         }
     }
 
-    /// <summary>
-    /// An identity's two leaky buckets, one for writes and one for bytes. Each is stored as the time at which it will have drained, in
-    /// seconds since the limiter was created.
-    /// </summary>
+    /// <summary>The times are in seconds since the limiter was created.</summary>
     private readonly record struct LeakyBucket(RateRecord Rate, double WritesEmptyAt, double BytesEmptyAt)
     {
         public double EmptyAt => Math.Max(WritesEmptyAt, BytesEmptyAt);

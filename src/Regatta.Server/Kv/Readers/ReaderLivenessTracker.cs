@@ -38,9 +38,7 @@ internal sealed class ReaderLivenessTracker
 
     private bool IsFull => _memoryBytes >= MaxMemoryBytes;
 
-    /// <summary>
-    /// Resets the tracking for a new release. The readers that are active now become the baseline for counting who leaves or joins.
-    /// </summary>
+    /// <summary>The readers that are active now become the baseline for counting who leaves or joins.</summary>
     public void BeginRelease(TimeSpan now)
     {
         foreach ((ReaderId id, TrackedReader reader) in _readers)
@@ -60,7 +58,7 @@ internal sealed class ReaderLivenessTracker
         reader.OnWatchOpened(hasContent, now);
     }
 
-    /// <summary>Records the start of a long poll (a read that blocks until a change), which is tracked like a watch.</summary>
+    /// <summary>Records the start of a long poll, which is tracked like a watch.</summary>
     /// <returns>The id to pass to <c>OnWatchClosed</c> when the long poll ends.</returns>
     public ReaderId OnLongPollOpened(ReaderId id, TimeSpan now, CancellationToken disconnected)
     {

@@ -8,10 +8,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>
-/// Serves the Acknowledge call, with which applications accept or reject the release that they have read. The call is never forwarded to
-/// the leader site. Thread-safe.
-/// </summary>
+/// <summary>Serves the Acknowledge call, which is never forwarded to the leader site. Thread-safe.</summary>
 internal sealed class ReleaseAckHandler(
     Authorizer access, ServedTables served, StagedTables staged, RingAlias alias, ReleaseFeedbackCollector feedback,
     CallDeadlinePool deadlines, ServerOptions options)
@@ -20,7 +17,6 @@ internal sealed class ReleaseAckHandler(
     // in this site's health report, which is sent every two seconds and waits up to a second at each relay.
     private static readonly TimeSpan RejectionDeliveryTimeout = TimeSpan.FromSeconds(15);
 
-    /// <summary>Records that an application accepts or rejects the revision that it has read.</summary>
     /// <exception cref="ServerException">The request is invalid, the caller lacks a required right, or the deadline has passed.</exception>
     public async Task<AcknowledgeResponse> AcknowledgeAsync(Call call, AcknowledgeRequest request)
     {
@@ -67,9 +63,6 @@ internal sealed class ReleaseAckHandler(
         }
     }
 
-    /// <summary>
-    /// Waits until the leader site has recorded that the application rejected the release, or until the release has ended.
-    /// </summary>
     /// <returns>True if the rejection was recorded or the release was aborted. False if the release completed first.</returns>
     private async Task<bool> WaitForStoredRejectionAsync(ServedTable table, long release, string application, CallDeadline deadline)
     {

@@ -2,9 +2,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>An application's acceptance or rejection of the table content that it has read.</summary>
 /// <param name="RejectionReason">The application's reason for rejecting the content, or null if it accepts it.</param>
-/// <param name="ClientAddress">The address that the answer came from.</param>
 internal sealed record ReleaseAck(string Application, string? RejectionReason, string ClientAddress, bool CanReject)
 {
     private const int MaxTextLength = 200;
@@ -29,16 +27,13 @@ internal enum ReleaseAckState
     Unauthorized,
 
     /// <summary>
-    /// The client sees none of the release's changes, because hotfixes (writes sent to all rings at once) override them. The client need
-    /// not accept the release, and does not count as evidence that the release is healthy.
+    /// The client sees none of the release's changes, because hotfixes override them. The client need not accept the release, and does not
+    /// count as evidence that the release is healthy.
     /// </summary>
     Overridden,
 }
 
-/// <summary>
-/// Tracks which applications have told this node that they accept or reject the current release of a table. A rejection cannot be
-/// withdrawn. Not thread-safe.
-/// </summary>
+/// <summary>Tracks the acks that this node has for a table's current release. A rejection is final. Not thread-safe.</summary>
 internal sealed class ReleaseAckTracker
 {
     /// <summary>
@@ -54,8 +49,7 @@ internal sealed class ReleaseAckTracker
     private readonly Dictionary<string, ReleaseAck> _rejections = [];
     private readonly Dictionary<string, ReleaseAck> _otherAcks = [];
 
-    // These maps are kept across releases. _acceptedPreviousContent records whether each application accepted the table's previous content.
-    // _applicationByConnection records which application uses each connection.
+    // These maps are kept across releases.
     private readonly Dictionary<string, bool> _acceptedPreviousContent = [];
     private readonly Dictionary<string, string> _applicationByConnection = [];
 
@@ -67,9 +61,6 @@ internal sealed class ReleaseAckTracker
         _otherAcks.Clear();
     }
 
-    /// <summary>
-    /// Records whether an application accepted or rejected earlier content of the table, rather than the release in progress.
-    /// </summary>
     public void RecordPreviousContentAck(ReleaseAck ack)
     {
         // Applications never deregister, so clear the maps when they are full. A running application is added again after it next accepts
@@ -88,7 +79,6 @@ internal sealed class ReleaseAckTracker
     /// <summary>Whether the application was already rejecting the table's content before the current release.</summary>
     public bool WasAlreadyRejecting(string application) => !_acceptedPreviousContent.GetValueOrDefault(application, true);
 
-    /// <summary>Records that an application accepts or rejects the release in progress.</summary>
     /// <returns>
     /// False if the answer was ignored. This happens when an application rejects a rollback, but is not known to have accepted the table's
     /// previous content either.

@@ -28,7 +28,6 @@ internal sealed class ReleaseFeedbackCollector(
 
     private TimeSpan Now => time.GetElapsedTime(0);
 
-    /// <summary>Records that a client has opened a watch or started a long poll.</summary>
     /// <param name="table">The table name as given in the client's request.</param>
     /// <param name="hasContent">Whether the client has the table's current content. False if it receives only future changes.</param>
     /// <returns>The id to pass to <see cref="OnWatchClosed"/>, or null if the watch is not tracked.</returns>
@@ -58,8 +57,8 @@ internal sealed class ReleaseFeedbackCollector(
     /// <summary>Records which key ranges a client has read from a staged table, and whether it saw the current release.</summary>
     public void RecordRead(Call call, string table, Query query, in ReadResult result)
     {
-        // Record at most MaxTrackedIdleReadsPerSecond per second, unless a release is in progress (IsReleaseInProgress). We check that flag
-        // without the lock, so we might miss a read just as a release begins. This is harmless, because recording resumes within a second.
+        // Record at most MaxTrackedIdleReadsPerSecond per second, unless a release is in progress. We check that flag without the lock, so
+        // we might miss a read just as a release begins. This is harmless, because recording resumes within a second.
         bool isOverLimit = call.StagedReadRate.Add(Now) > MaxTrackedIdleReadsPerSecond
             && _tables.GetValueOrDefault(table)?.Readers.Liveness.IsReleaseInProgress != true;
         if (isOverLimit || call.IsMonitoringTool || call.IsLongPoll || call.IsFromSite)
@@ -140,9 +139,7 @@ internal sealed class ReleaseFeedbackCollector(
 
     private static bool IsUnreadable(Exception e) => e is TableClosedException or StorageException or ServerException;
 
-    /// <summary>
-    /// Locks the object that tracks a table's readers, and updates it with the table's current release. Dispose the result to unlock it.
-    /// </summary>
+    /// <summary>Also updates the tracker with the table's current release. Dispose the result to unlock it.</summary>
     private Lock.Scope LockReaders(string table, out TableFeedbackTracker readers)
     {
         while (true)
@@ -181,10 +178,7 @@ internal sealed class ReleaseFeedbackCollector(
         }
     }
 
-    /// <summary>
-    /// Loads the current release's changes into the table's <c>TableFeedbackTracker</c>, if it still needs them. The changes can be large,
-    /// so they are read outside the lock to avoid blocking client calls.
-    /// </summary>
+    /// <summary>The changes can be large, so they are read outside the lock to avoid blocking client calls.</summary>
     private void LoadChanges(string name)
     {
         long? release;

@@ -2,7 +2,6 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Pure functions that merge the reports of several nodes or sites on how clients have reacted to a release.</summary>
 internal static class ReleaseFeedbackMerger
 {
     /// <summary>Merges the feedback of a site's nodes into one entry per table, or several if the nodes serve different releases.</summary>
@@ -11,10 +10,7 @@ internal static class ReleaseFeedbackMerger
         .Select(group => new TableFeedback(Sum([.. group, new() { IsPartial = isPartial }])) { Served = group.Key })
         .OrderBy(static report => report.Served.Source, StringComparer.Ordinal);
 
-    /// <summary>
-    /// Merges several reports of how applications reacted to a release by adding up their counts. In the result,
-    /// <see cref="TableFeedback.Served"/>, which would identify the release, is null. <see cref="TableFeedback.Proof"/> is never null.
-    /// </summary>
+    /// <summary>In the result, <c>Served</c> is null, and <c>Proof</c> is never null.</summary>
     public static TableFeedback Sum(IReadOnlyList<TableFeedback> reports) => new()
     {
         Accepted = (uint)reports.Sum(static report => report.Accepted),

@@ -9,7 +9,6 @@ namespace Regatta.Server.Kv.Readers;
 /// Tracks which release of a table this node serves, and whether the applications that read it accept it, reject it or crash. The caller
 /// supplies the current time. Not thread-safe.
 /// </summary>
-/// <param name="site">The name of the node's site.</param>
 internal sealed class TableFeedbackTracker(string site)
 {
     private readonly ReleaseAckTracker _applicationAcks = new();
@@ -20,18 +19,13 @@ internal sealed class TableFeedbackTracker(string site)
 
     public ReaderLivenessTracker Liveness { get; } = new();
 
-    /// <summary>
-    /// The id of the release in progress if its changes have not been loaded yet; otherwise null. The caller should load them and pass them
-    /// to <see cref="SetChanges"/>.
-    /// </summary>
+    /// <summary>The release in progress, if the caller has yet to pass its changes to <see cref="SetChanges"/>.</summary>
     public long? ReleaseToLoad =>
         Liveness.IsReleaseInProgress && _scope is null ? _decision!.FindRelease(_servedRelease!.Release)?.Id : null;
 
     public bool ShowsRelease(long revision) => Liveness.IsReleaseInProgress && revision >= _ring!.Since;
 
-    /// <summary>
-    /// Updates which release the node serves. Call this before other methods whenever the release state might have changed.
-    /// </summary>
+    /// <summary>Call this before other methods whenever the release state might have changed.</summary>
     /// <param name="decision">The table's release state, or null if the table is not staged.</param>
     /// <param name="source">The name of the table that serves the reads: the staged table itself, or a ring's copy of it.</param>
     /// <param name="ring">The state of that copy, or null if no ring's copy serves the reads.</param>
@@ -58,7 +52,6 @@ internal sealed class TableFeedbackTracker(string site)
         (_servedRelease, _decision, _ring) = (served, decision, ring);
     }
 
-    /// <summary>Records which keys the release in progress changes, so that the affected readers can be identified.</summary>
     /// <param name="changes">The changes of the release that <see cref="ReleaseToLoad"/> returned, in key order.</param>
     public void SetChanges(IEnumerable<ValueChange> changes)
     {

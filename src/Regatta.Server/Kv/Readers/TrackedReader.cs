@@ -68,9 +68,6 @@ internal sealed class TrackedReader(TimeSpan firstSeenAt, CancellationToken disc
             ? now - LastSeenAt(now) <= (2 * _longPollGap) + ReconnectGracePeriod
             : IsPoller && now - _lastSeenAt <= (2 * _peakPollInterval) + ReconnectGracePeriod;
 
-    /// <summary>
-    /// Whether the client was active so recently that it might still send another read or long poll, and is worth tracking.
-    /// </summary>
     public bool MayResume(TimeSpan now) =>
         IsWatcher ? now - _lastSeenAt <= MaxLongPollGap : !disconnected.IsCancellationRequested && now - _lastSeenAt <= MaxPollInterval;
 

@@ -12,9 +12,7 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Kv.Reads;
 
-/// <summary>
-/// Answers reads from this node's replica of a table, after waiting until it is as recent as the read requires. Thread-safe.
-/// </summary>
+/// <summary>Answers reads from this node's replica, once it is as fresh as the read requires. Thread-safe.</summary>
 internal sealed class LocalReads(
     ServedTables tables, WriteGate gate, ReadFreshnessGate freshness, ReadScheduler scheduler, SortedReads sorted, TxnWorkLimiter cost,
     InitialSyncTracker arrivals, CallDeadlinePool deadlines, ServerOptions options, TimeProvider time)
@@ -35,10 +33,7 @@ internal sealed class LocalReads(
     /// <summary>Limits concurrent streamed ranges, because a slow client holds a page of memory and a read snapshot.</summary>
     public OpenViewLimiter RangeStreamLimiter { get; } = new((int)options.MaxIterations, "IterateRange");
 
-    /// <summary>
-    /// Serves a read from this node. A serializable read of one key, by far the most common call, takes a fast path without a snapshot,
-    /// timer or thread switch.
-    /// </summary>
+    /// <summary>A serializable point read, by far the most common call, needs no snapshot, timer or thread switch.</summary>
     public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, FreshnessRequirement recency)
     {
         ServedTable table = tables.GetEvenIfSyncing(name);
@@ -53,7 +48,6 @@ internal sealed class LocalReads(
         return new ValueTask<ReadResult>(result with { Origin = new ReadOrigin(freshness.StalenessSince(timestamp, table)) });
     }
 
-    /// <summary>Waits until this node's replica is as fresh as the read requires, and then runs the query.</summary>
     /// <param name="callerDeadline">The call's deadline if the caller has already started it, or null to start one here.</param>
     public async ValueTask<ReadResult> WaitAndReadAsync(
         Call call, ServedTable table, Query query, FreshnessRequirement recency, CallDeadline? callerDeadline = null)

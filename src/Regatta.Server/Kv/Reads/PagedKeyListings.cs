@@ -11,7 +11,6 @@ namespace Regatta.Server.Kv.Reads;
 /// <summary>A point in the history of one incarnation of a table, from which a watch can continue at any node of any site.</summary>
 internal sealed record WatchResumePoint(Incarnation Incarnation, WatchStart Start);
 
-/// <summary>The position from which a paged listing continues.</summary>
 /// <param name="WatchOrigin">Where a watch must start in order to see every change made since the first page was read.</param>
 internal sealed record ListCursor(WatchResumePoint WatchOrigin, ReadOnlyMemory<byte> LastKey);
 
@@ -26,7 +25,6 @@ internal sealed class PagedKeyListings(ServedTables tables, SessionConsistency s
         new(ErrorKind.Compacted,
             "the listing cannot continue, because the table was replaced or had a history break; start again at the first page");
 
-    /// <summary>Returns the key range and the freshness requirement for reading the next page.</summary>
     /// <param name="cursor">The cursor from the previous page, or null for the first page.</param>
     public (KeyRange Keys, FreshnessRequirement Recency) PlanNextPage(
         ByteString table, ReadOnlyMemory<byte> prefix, FreshnessRequirement recency, ListCursor? cursor)

@@ -30,9 +30,7 @@ internal sealed class ReadPipeline(
     private static readonly ServerError NotStreamableError =
         new(ErrorKind.Unimplemented, "a streamed range cannot be sorted, or filtered by revision; use Range instead");
 
-    /// <summary>
-    /// Runs a query. For a paged query, returns the first page. A local read of one key completes on the caller's thread.
-    /// </summary>
+    /// <summary>For a paged query, returns the first page. A local read of one key completes on the caller's thread.</summary>
     /// <exception cref="ServerException">The read was refused, or could not be answered before the deadline.</exception>
     public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, FreshnessRequirement recency)
     {
@@ -85,9 +83,7 @@ internal sealed class ReadPipeline(
         }
     }
 
-    /// <summary>
-    /// Sends all pages of a range, all at the same revision. Each page is read only after the previous one has been sent.
-    /// </summary>
+    /// <summary>All pages have the same revision. Each is read only after the previous one has been sent.</summary>
     /// <param name="query">A paged or a sorted range.</param>
     /// <param name="send">Sends a page. The call's session token is updated before the first page is sent.</param>
     public async Task<ReadOrigin> IterateAsync(
@@ -184,9 +180,7 @@ internal sealed class ReadPipeline(
         return result;
     }
 
-    /// <returns>
-    /// The ring to read from (null unless the table is staged), and how fresh the data must be to satisfy both the request and its session.
-    /// </returns>
+    /// <returns>The ring to read from (null unless staged), and the freshness that the request and its session need.</returns>
     private async ValueTask<(StagedReadSource?, FreshnessRequirement)> ChooseSourceAsync(
         Call call, ByteString table, Query query, FreshnessRequirement recency)
     {
@@ -240,9 +234,7 @@ internal sealed class ReadPipeline(
         });
     }
 
-    /// <summary>
-    /// Waits for a missing table to be replicated to this node. Asks the leader site first, and throws if the table does not exist there.
-    /// </summary>
+    /// <summary>Asks the leader site first, and throws if the table does not exist there.</summary>
     private async Task<ServedTable?> WaitForTableAsync(Call call, ByteString table, Query query, CallDeadline deadline)
     {
         ForwardedCall forwarded = router.PrepareForwardedCall(call, table, comparesHistory: false) with { IgnoresSession = true };
@@ -268,9 +260,7 @@ internal sealed class ReadPipeline(
     }
 
     /// <summary>Decides whether this site can answer a read itself. May wait for the local copy of the table to catch up.</summary>
-    /// <returns>
-    /// The freshness requirement to use. The read is forwarded to the leader site only if the returned consistency is Global.
-    /// </returns>
+    /// <returns>The read is forwarded to the leader site only if the returned consistency is Global.</returns>
     private async ValueTask<FreshnessRequirement> PrepareAsync(
         Call call, ByteString table, StagedReadSource? choice, Query query, FreshnessRequirement recency)
     {
@@ -302,7 +292,6 @@ internal sealed class ReadPipeline(
         deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
         deadline => ForwardAsync(call, table, query, recency, deadline));
 
-    /// <summary>Forwards a read to the leader site.</summary>
     /// <remarks>
     /// etcd clients have no session token, so their reads take two extra steps. First, this site's history is compared with the leader
     /// site's to detect divergence. Second, this node holds the reply until it has applied the reply's revision, so that a later read

@@ -35,7 +35,6 @@ internal sealed class ReadScheduler(int maxConcurrency)
     /// Runs a read in time slices. If the first slice is not enough and too many long reads are in progress, discards the partial result
     /// and restarts the read later, so that queued reads hold no memory.
     /// </summary>
-    /// <param name="open">Starts the read.</param>
     /// <param name="isLarge">Whether the request is expensive to process, so that even its first time slice must wait for a turn.</param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
     public ValueTask<T> ReadAsync<T>(Func<IIncrementalQuery<T>> open, bool isLarge, CancellationToken cancellationToken) =>
@@ -76,13 +75,8 @@ internal sealed class ReadScheduler(int maxConcurrency)
         }
     }
 
-    /// <summary>Runs a read to completion in time slices, taking turns with other long reads.</summary>
-    /// <param name="advance">
-    /// Continues the read for about the given number of nanoseconds, and returns true when the read is complete.
-    /// </param>
-    /// <param name="isLarge">
-    /// True if the request is expensive, so that even its first slice must wait its turn. If false, the first slice runs immediately.
-    /// </param>
+    /// <param name="advance">Reads for about the given number of nanoseconds, and returns true when it is done.</param>
+    /// <param name="isLarge">Whether even the first slice must wait for its turn.</param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
     public ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken) =>
         RunAsync(advance, isLarge, reservation: null, cancellationToken);

@@ -9,9 +9,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>
-/// Directs reads of a staged table to the copy for this site's ring. Each ring has such a copy, called a ring table. This node's knowledge
-/// of the rings can be out of date, so the choice is verified after the read, and the read is retried if it used the wrong table.
-/// Thread-safe.
+/// Directs reads of a staged table to this site's ring table. This node's knowledge of the rings can be out of date, so the choice is
+/// verified after the read, and the read is retried if it used the wrong table. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingReadRouter(
@@ -26,10 +25,7 @@ internal sealed class RingReadRouter(
         ErrorKind.Aborted,
         "the table uses staged releases, and this node does not yet have the latest data released to its site's ring; try again");
 
-    /// <summary>
-    /// Chooses which ring's copy of a staged table serves a read. A read forwarded by another site uses the table named in the request,
-    /// because that site has already made this choice.
-    /// </summary>
+    /// <summary>A read that another site forwarded uses the table that it names, because that site has already chosen.</summary>
     /// <returns>Null unless the table is staged.</returns>
     public StagedReadSource? Choose(Call call, ServedTable? table) =>
         alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { RingTable = null } : choice;
@@ -53,7 +49,7 @@ internal sealed class RingReadRouter(
             && alias.Resolve(table)?.IsFromOtherRing(revision) == true;
     }
 
-    /// <summary>Checks that the table chosen for a read can serve it. Call this before the read.</summary>
+    /// <summary>Call this before the read.</summary>
     /// <exception cref="ServerException">
     /// The client asked for another ring's revision, or the staged table itself was chosen although the read needs a ring's copy of it.
     /// </exception>
@@ -117,10 +113,7 @@ internal sealed class RingReadRouter(
             ? origin with { Staleness = null }
             : origin;
 
-    /// <summary>
-    /// Whether to retry a failed read because it might have gone to the wrong table. Each ring's content is stored in a separate table, and
-    /// this node picks one using local state that can be out of date.
-    /// </summary>
+    /// <summary>Whether the read might have gone to the wrong table, because this node's ring state can be out of date.</summary>
     public bool ShouldRetry(Call call, ByteString name, StagedReadSource? choice, Exception failure) =>
         failure is ServerException or TableClosedException && !call.IsFromSite && (failure as ServerException)?.Error.Kind switch
         {
@@ -131,7 +124,6 @@ internal sealed class RingReadRouter(
             _ => HasSourceChanged(call, name, choice),
         };
 
-    /// <summary>Waits before a read is repeated.</summary>
     /// <exception cref="ServerException">The deadline has passed.</exception>
     public async Task DelayRetryAsync(CallDeadline deadline)
     {

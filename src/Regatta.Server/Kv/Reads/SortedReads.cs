@@ -8,10 +8,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Kv.Reads;
 
-/// <summary>
-/// Runs range reads with etcd's sorting and filters (<see cref="EtcdRangeQuery"/>), alone or in a transaction, at the newest revision or an
-/// earlier one. Thread-safe.
-/// </summary>
+/// <summary>Runs range reads with etcd's sorting and filters, at the newest revision or an earlier one. Thread-safe.</summary>
 internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options)
 {
     public const string TimeoutMessage = "the range could not be read completely in time; read a smaller range or set a later deadline";
@@ -23,7 +20,6 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         new(ErrorKind.ResourceExhausted,
             $"the response would be larger than {MaxResponseBytes >> 20} MiB: set a limit, and read the range in pages");
 
-    /// <summary>Reads a range from this node's copy of the table, and returns it filtered and sorted in a single reply.</summary>
     /// <exception cref="ServerException">The revision cannot be read, the reply is too large, or the deadline passed.</exception>
     public async ValueTask<ReadResult> ReadAsync(ServedTable table, EtcdRangeQuery selection, CallDeadline deadline)
     {
@@ -62,10 +58,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
             OpenPastView(table, revision).Dispose();
     }
 
-    /// <summary>
-    /// Runs a transaction's reads of past revisions, and adds their responses to its result. It is safe to do this after the commit,
-    /// because past revisions never change.
-    /// </summary>
+    /// <summary>Reads of past revisions can safely run after the commit, because past revisions never change.</summary>
     public async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline) =>
         PastRevisions(txn).Any()
             ? result with { Responses = await AddPastReadsAsync(txn, result.Succeeded, result.Responses, table, new(), deadline) }

@@ -3,10 +3,7 @@ using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>
-/// Caches the serialized form of a batch of events that several watches receive, so that the batch is serialized only once per wire
-/// protocol. Thread-safe.
-/// </summary>
+/// <summary>Serializes a batch that several watches receive only once per wire protocol. Thread-safe.</summary>
 internal sealed class EncodedEventCache
 {
     private readonly Lock _gate = new();

@@ -6,7 +6,6 @@ namespace Regatta.Server.Kv.Watches;
 /// A batch of events, in whole revisions, shared by all watches of a <see cref="WatchGroup"/>. Events are appended until a watch takes the
 /// batch. A busy node therefore sends fewer, larger messages, and an idle node adds no delay. Thread-safe.
 /// </summary>
-/// <param name="firstEvents">The events of the batch's first revision.</param>
 /// <param name="offset">The total size of the group's earlier batches, in bytes.</param>
 /// <param name="isShared">Whether the batch goes to more than one watch.</param>
 internal sealed class EventBatch(List<WatchEvent> firstEvents, long offset, bool isShared)

@@ -6,16 +6,10 @@ using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>
-/// A protocol-independent connection to the client of a <see cref="WatchStream"/>. Each API implements it. The stream uses it from two
-/// tasks: one that receives requests and one that sends messages.
-/// </summary>
+/// <summary>Each API implements this. A <see cref="WatchStream"/> receives from one task, and sends from another.</summary>
 internal interface IWatchConnection
 {
-    /// <summary>Receives the client's next request.</summary>
-    /// <returns>
-    /// The request, or null if the client has finished sending. In that case, the stream stays open until its last watch ends.
-    /// </returns>
+    /// <returns>Null if the client has finished sending. The stream then stays open until its last watch ends.</returns>
     ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken);
 
     Task SendAsync(WatchMessage message, CancellationToken cancellationToken);
@@ -23,7 +17,6 @@ internal interface IWatchConnection
 
 internal abstract record WatchCommand(long Id)
 {
-    /// <summary>Opens a watch on keys of a table.</summary>
     /// <param name="Start">Where the watch starts; revision 0 means the table's next revision.</param>
     /// <param name="WantsProgress">Whether to send a progress notification every few seconds.</param>
     /// <param name="ExpectedIncarnation">The incarnation of the table that the client expects, or null to accept any.</param>
@@ -38,14 +31,11 @@ internal abstract record WatchCommand(long Id)
         public bool WantsValues { get; init; } = true;
     }
 
-    /// <summary>
-    /// Stands for a malformed request to create a watch. The stream answers it with the error, in request order, and stays open.
-    /// </summary>
+    /// <summary>A malformed create request. The stream answers it with the error, in request order, and stays open.</summary>
     public sealed record Invalid(long Id, ServerError Error) : WatchCommand(Id);
 
     public sealed record Cancel(long Id) : WatchCommand(Id);
 
-    /// <summary>Requests a progress notification: the revision up to which the watch has sent all events.</summary>
     public sealed record Progress(long Id) : WatchCommand(Id);
 
     /// <summary>
@@ -58,18 +48,12 @@ internal abstract record WatchCommand(long Id)
 internal abstract record WatchMessage(long Id)
 {
     /// <summary>The first message of a watch, which confirms that it is open. Events start after the header's revision.</summary>
-    /// <param name="Incarnation">The table's id, which changes when the table is deleted and created again.</param>
-    /// <param name="Chain">
-    /// The hash of the table's history up to the header's revision. A resumed watch uses it to detect divergence. Null if it is unknown or
-    /// the client is not allowed to see it.
-    /// </param>
+    /// <param name="Chain">The hash up to the header's revision. Null if it is unknown or the client may not see it.</param>
     public sealed record Created(long Id, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(Id);
 
     /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
     /// <param name="HasMore">Whether more events of the header's revision follow in another message.</param>
-    /// <param name="Chain">
-    /// The hash of the table's history up to the last fully sent revision. Null if it is unknown or the client is not allowed to see it.
-    /// </param>
+    /// <param name="Chain">The hash up to the last fully sent revision. Null if it is unknown or the client may not see it.</param>
     public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool HasMore, ChainHash? Chain)
         : WatchMessage(Id)
     {
@@ -84,8 +68,6 @@ internal abstract record WatchMessage(long Id)
     public sealed record StreamProgress(ReplyHeader Header) : WatchMessage(0);
 
     /// <summary>The last message of a watch, which says why it ended. A refused watch gets only this message.</summary>
-    /// <param name="OldestRevision">
-    /// If the error is <see cref="ErrorKind.Compacted"/>, the oldest revision at which a watch can start.
-    /// </param>
+    /// <param name="OldestRevision">With <see cref="ErrorKind.Compacted"/>, the oldest revision that can be watched.</param>
     public sealed record Ended(long Id, ServerError Error, long OldestRevision = 0) : WatchMessage(Id);
 }

@@ -2,10 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>
-/// Maps key ranges to values, and finds the ranges that contain a key. An update takes O(log n), and a search takes O(log n) per match. Not
-/// thread-safe.
-/// </summary>
+/// <summary>An update takes O(log n), and a search takes O(log n) per match. Not thread-safe.</summary>
 /// <remarks>
 /// The tree is a treap ordered by range start. Each node stores the greatest range end in its subtree. See Cormen et al., Introduction to
 /// Algorithms, "Interval trees".

@@ -22,9 +22,7 @@ internal sealed partial class OpenWatch
 
     private bool _isMidRevision;
 
-    /// <summary>
-    /// Whether this site's reads have switched to another table, such as a new ring table. If so, the watch is about to move there or end.
-    /// </summary>
+    /// <summary>If true, the watch is about to move to the new source, such as a ring table, or to end.</summary>
     public bool HasSourceChanged => _ringAlias.GetReadSource(Table) != SourceTable;
 
     /// <summary>
@@ -61,8 +59,7 @@ internal sealed partial class OpenWatch
 
     private static long? RevisionOf(WatchItem? item) => (item as WatchItem.Events)?.Revision ?? (item as WatchItem.Progress)?.Revision;
 
-    /// <summary>Lowers the revision of an event batch or progress notification to <c>revision</c>, if it is higher.</summary>
-    /// <param name="item">The batch or notification. It must contain no events after that revision.</param>
+    /// <param name="item">Must contain no events after the revision.</param>
     private static WatchItem? ClampRevision(WatchItem? item, long revision) => item switch
     {
         WatchItem.Events events when events.Revision > revision => events with { Revision = revision, IsComplete = true, Chain = null },

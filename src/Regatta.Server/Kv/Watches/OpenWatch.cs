@@ -4,19 +4,13 @@ using Regatta.Server.Kv.Readers;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>
-/// The server's state of one active watch in a client's <see cref="WatchStream"/>. Its events come from the table's <see
-/// cref="TableWatches"/>.
-/// </summary>
+/// <summary>The state of one active watch in a client's <see cref="WatchStream"/>.</summary>
 internal sealed partial class OpenWatch
 {
     /// <summary>Whether the Created message for this watch has been queued for the client.</summary>
     public volatile bool HasStarted;
 
-    /// <summary>
-    /// Whether the client gets the table's chain hash (a hash of all changes). This needs read access to the whole table, because the hash
-    /// could be used to guess the values of other keys.
-    /// </summary>
+    /// <summary>Needs read access to the whole table, because the hash could be used to guess the values of other keys.</summary>
     public volatile bool IncludesChainHash;
 
     /// <summary>The error that ends the watch because the client has lost access. Null while the watch is allowed.</summary>
@@ -48,9 +42,7 @@ internal sealed partial class OpenWatch
     /// <summary>The table that the events come from: <see cref="Table"/>, or this site's ring table if the table is staged.</summary>
     public ServedTable SourceTable { get; private set; }
 
-    /// <summary>
-    /// A reply header for the watched table. Its revision is the newest revision of <c>SourceTable</c>, as shown to clients.
-    /// </summary>
+    /// <summary>Has the newest revision of <c>SourceTable</c>, as clients see it.</summary>
     public ReplyHeader LatestHeader =>
         SourceTable == Table
             ? Table.Header()
@@ -59,19 +51,13 @@ internal sealed partial class OpenWatch
     /// <summary>The client's address and port.</summary>
     public required string ClientAddress { get; init; }
 
-    /// <summary>
-    /// Whether the watch's start revision was ahead of the table when the watch opened. Such a revision might come from another incarnation
-    /// of the table.
-    /// </summary>
+    /// <summary>A start revision that was ahead of the table might come from another incarnation.</summary>
     public required bool StartedInFuture { get; init; }
 
-    /// <summary>
-    /// Identifies the watch's client and key range, for tracking whether the client keeps running after it receives a staged release. Null
-    /// if the watch is not tracked.
-    /// </summary>
+    /// <summary>Null if the watch is not tracked for release feedback.</summary>
     public ReaderId? Reader { get; set; }
 
-    /// <summary>Where the watch started in the history of <c>SourceTable</c>, the table that its events come from.</summary>
+    /// <summary>A position in the history of <c>SourceTable</c>.</summary>
     public WatchStart Start { get; private set; }
 
     public Watch Watch { get; private set; }

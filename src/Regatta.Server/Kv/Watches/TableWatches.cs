@@ -71,10 +71,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
 
     internal IChangeReader OpenChanges(long fromRevision) => group.Reader.OpenChanges(fromRevision, ChangeParts.RemovedKeys);
 
-    /// <summary>
-    /// Whether the given revision is still part of the table's history, which is checked by comparing hashes. Returns null if the revision
-    /// was compacted and cannot be checked.
-    /// </summary>
+    /// <summary>Compares the chain hashes. Null if the revision was compacted.</summary>
     internal bool? IsInHistory(WatchedRevision revision)
     {
         ITableReader reader = group.Reader;
@@ -114,10 +111,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         return WatchJoinResult.Joined;
     }
 
-    /// <summary>
-    /// Tries to move a watch back to the changelog reader that all caught-up watches share. Fails if that reader is not running or is
-    /// already past the watch's position.
-    /// </summary>
+    /// <summary>Fails if the shared reader is not running, or is already past the watch's position.</summary>
     internal bool TryRejoin(Watch watch, in WatchPosition position)
     {
         lock (_gate)
@@ -185,7 +179,6 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         }
     }
 
-    /// <summary>Waits for the next revision.</summary>
     /// <returns>False if the table was rolled back to before the last delivered revision, so that the next one might never come.</returns>
     private async ValueTask<bool> WaitForNextRevisionAsync()
     {
@@ -246,7 +239,6 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
         }
     }
 
-    /// <summary>Converts changelog records to events, and queues the events for the matching watches.</summary>
     /// <returns>
     /// False if a revision has too many events to share. The caller must then stop, and each watch reads the changelog on its own.
     /// </returns>
@@ -293,9 +285,7 @@ internal sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyn
     /// <param name="first">The first record of a revision.</param>
     private void VerifyWatches(StoredChange first) => _awaitingHistoryCheck.RemoveWhere(watch => watch.IsContinuedBy(first));
 
-    /// <summary>
-    /// Handles a history break at the given revision: every watch that still needs an earlier revision ends with a compaction error.
-    /// </summary>
+    /// <summary>At a history break, ends every watch that still needs an earlier revision with a compaction error.</summary>
     private void EndBefore(long revision)
     {
         foreach (Watch watch in AllWatches().Where(watch => watch.NextRevision < revision).ToArray())

@@ -112,10 +112,10 @@ internal sealed class Watch
         Math.Max(_leftoverEvents is null ? 0 : _leftoverBufferBytes, _decoder.RetainedBytes) + (_previousValues?.CachedBytes ?? 0)
             is > 2 * MaxBytesWithPrevious and var bytes ? bytes : 0;
 
-    /// <summary>Whether the watch was closed. Used by <see cref="TableWatches"/> while holding its lock.</summary>
+    /// <summary>Used by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsClosed { get; set; }
 
-    /// <summary>The next revision to deliver to this watch. <see cref="TableWatches"/> reads this while holding its own lock.</summary>
+    /// <summary><see cref="TableWatches"/> reads this while holding its own lock.</summary>
     internal long NextRevision => Volatile.Read(ref _nextRevision);
 
     internal bool IsProgressDue => Volatile.Read(ref _isProgressDue);
@@ -139,9 +139,7 @@ internal sealed class Watch
         Schedule();
     }
 
-    /// <summary>
-    /// Returns the next item to send, or null if none is ready. It can block on a disk read, but never waits for new events.
-    /// </summary>
+    /// <summary>Returns null if no item is ready. It can block on a disk read, but never waits for new events.</summary>
     /// <param name="maxRevision">
     /// The last revision to deliver. If only later events remain, the watch returns a progress notification for this revision, and pauses
     /// until <see cref="Start"/> is called.
@@ -221,9 +219,7 @@ internal sealed class Watch
         return _tableWatches.TakeProgress(this);
     }
 
-    /// <summary>
-    /// Returns as many events as fit into one message, with previous values if requested. Keeps the rest for the next call.
-    /// </summary>
+    /// <summary>Returns as many events as fit into one message, and keeps the rest for the next call.</summary>
     private WatchItem NextFragment(WatchItem.Events events, long maxRevision)
     {
         try
@@ -297,10 +293,7 @@ internal sealed class Watch
         return fragment.DrainToImmutable();
     }
 
-    /// <summary>
-    /// Dequeues the events of one or more whole revisions. Returns null if all of them precede this watch's position. Call with the lock
-    /// held.
-    /// </summary>
+    /// <summary>Returns whole revisions, or null if they all precede this watch's position. Call with the lock held.</summary>
     private WatchItem.Events? Dequeue()
     {
         long limit = _undeliveredBatches.Peek().ByteOffset + MaxMergedBytes;
@@ -317,10 +310,7 @@ internal sealed class Watch
         return events.Items.IsEmpty ? null : events;
     }
 
-    /// <summary>
-    /// Reads the next page of events from the changelog. Once the watch has caught up, it switches to the reader that the table's watches
-    /// share.
-    /// </summary>
+    /// <summary>Reads the next page of events. Once the watch has caught up, it joins the shared reader.</summary>
     private WatchItem? ReadChangelog()
     {
         try
@@ -389,8 +379,8 @@ internal sealed class Watch
     }
 
     /// <summary>
-    /// Returns the reason for ending a watch whose history hash does not match the changelog. If the hash matched earlier, the table's
-    /// state has since been replaced. Otherwise the client resumed with a hash from a different history.
+    /// If the hash matched earlier, the table's state has since been replaced. Otherwise the client resumed with a hash from a different
+    /// history.
     /// </summary>
     private WatchEndReason HistoryMismatch() => _isHistoryVerified ? new WatchEndReason.Replaced() : new WatchEndReason.OtherHistory();
 
@@ -441,10 +431,7 @@ internal sealed class Watch
         _onReady(this);
     }
 
-    /// <summary>
-    /// Switches this watch from reading the changelog itself to receiving events through its queue. Called by <see cref="TableWatches"/>
-    /// while holding its lock.
-    /// </summary>
+    /// <summary>Called by <see cref="TableWatches"/> while holding its lock.</summary>
     internal void MarkSynced()
     {
         lock (_gate)
@@ -455,10 +442,7 @@ internal sealed class Watch
         }
     }
 
-    /// <summary>
-    /// Whether a changelog record continues the history that this watch has seen. Called by <see cref="TableWatches"/> while holding its
-    /// lock.
-    /// </summary>
+    /// <summary>Called by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsContinuedBy(StoredChange record)
     {
         lock (_gate)
@@ -469,7 +453,7 @@ internal sealed class Watch
         }
     }
 
-    /// <summary>Queues a batch of events for this watch. Called by <see cref="TableWatches"/> while holding its lock.</summary>
+    /// <summary>Called by <see cref="TableWatches"/> while holding its lock.</summary>
     /// <param name="minOffset">
     /// A byte offset in the stream of events, which limits how far the watch can lag. The queue counts as full if its first batch starts
     /// before this offset.
@@ -509,10 +493,7 @@ internal sealed class Watch
         }
     }
 
-    /// <summary>
-    /// Ends this watch with the given reason. Called by <see cref="TableWatches"/>, under its lock, when it can no longer deliver events to
-    /// this watch.
-    /// </summary>
+    /// <summary>Called by <see cref="TableWatches"/> while holding its lock.</summary>
     internal void Fail(WatchEndReason end)
     {
         lock (_gate)

@@ -38,18 +38,13 @@ internal sealed class WatchGroup
             _openBatch = null;
     }
 
-    /// <summary>Buffers an event of the current revision for the group's watches.</summary>
-    /// <returns>
-    /// True if this is the group's first event in the revision. The caller must then call <see cref="Dispatch"/> once the revision is
-    /// complete.
-    /// </returns>
+    /// <returns>True for the group's first event in a revision. Call <see cref="Dispatch"/> when that revision is complete.</returns>
     public bool Collect(in WatchEvent change)
     {
         _pendingEvents.Add(change);
         return _pendingEvents.Count == 1;
     }
 
-    /// <summary>Queues the collected events for every watch of the group.</summary>
     /// <param name="overflowed">Receives the watches whose queues are full.</param>
     public void Dispatch(List<Watch> overflowed)
     {

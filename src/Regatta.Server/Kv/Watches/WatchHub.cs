@@ -17,10 +17,7 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>
-/// Serves the watches of this node, from any API and at any site: opens and authorizes them, and limits their number. A watch's events come
-/// from its table's <c>TableWatches</c> (in <c>Regatta.Replication</c>); the hub keeps one per watched table. Thread-safe.
-/// </summary>
+/// <summary>Opens, authorizes and limits this node's watches, with one <c>TableWatches</c> per watched table. Thread-safe.</summary>
 internal sealed class WatchHub(
     ServedTables tables, RingAlias alias, ReleaseFeedbackCollector feedback, Authorizer access, TableCatalogue catalogue,
     SiteLeadership leadership, ReadFreshnessGate freshness, ServerOptions options, TimeProvider time) : IAsyncDisposable
@@ -55,14 +52,12 @@ internal sealed class WatchHub(
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = alias.GetReadSource(table).Group.Reader;
         long compacted = source.CompactRevision;
-        // Aborting a release marks all earlier revisions as compacted, so that no watch replays the release. Do not report that compaction
-        // (Retracted > 0), or the caller would also refuse watches that have missed nothing. Each watch checks its own position instead.
+        // Aborting a release marks all earlier revisions as compacted, so that no watch replays the release. Do not report that compaction,
+        // or the caller would also refuse watches that have missed nothing. Each watch checks its own position instead.
         return (alias.LatestHeader(table), source.MinWatchRevision > 0 ? 0 : compacted);
     }
 
-    /// <summary>
-    /// Validates and authorizes the request, and creates the watch. The caller must start the watch, and close it when done.
-    /// </summary>
+    /// <summary>The caller must start the watch, and close it when done.</summary>
     /// <exception cref="ServerException">
     /// The request is invalid, not allowed or over the watch limit, or the table is unavailable.
     /// </exception>
@@ -201,9 +196,7 @@ internal sealed class WatchHub(
     private static RequiredAccess GetRequiredAccess(WatchCommand.Create watch) =>
         new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
 
-    /// <summary>
-    /// Whether the client resumes a watch on a table that this node does not know yet, but might still receive through replication.
-    /// </summary>
+    /// <summary>Whether the client resumes a watch on a table that replication might still bring to this node.</summary>
     private bool MayArriveLater(WatchCommand.Create request)
     {
         ServedTableSet snapshot = tables.Snapshot;
@@ -217,9 +210,7 @@ internal sealed class WatchHub(
             && expected.Number > CatalogueKeys.IncarnationNumber(catalogue.Epoch.Number, snapshot.CatalogueRevision);
     }
 
-    /// <summary>
-    /// Whether a missing table can never reach this node, because it was created under a former leader site (an earlier epoch).
-    /// </summary>
+    /// <summary>A missing table of an earlier epoch can never reach this node.</summary>
     private bool IsTableLost(Incarnation missing) =>
         CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number
         && tables.Snapshot.CatalogueRevision == catalogue.Group.Reader.Revision;

@@ -4,15 +4,11 @@ using Regatta.Server.Events;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>A message that a watch produces for its client: events, a progress notification, or the end of the watch.</summary>
 internal abstract record WatchItem
 {
     private WatchItem() { }
 
-    /// <summary>
-    /// A batch of events for the watched keys, in order. With this batch, all events up to <paramref name="Revision"/> have been sent,
-    /// unless <paramref name="IsComplete"/> is false.
-    /// </summary>
+    /// <summary>With this batch, all events up to <c>Revision</c> have been sent, unless <c>IsComplete</c> is false.</summary>
     /// <param name="IsComplete">False if more events of <paramref name="Revision"/> follow in a later batch.</param>
     /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
     public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem
@@ -43,7 +39,6 @@ internal abstract record WatchItem
     /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
     public sealed record Progress(long Revision, ChainHash? Chain) : WatchItem;
 
-    /// <summary>The last message of a watch, with the reason why it ended.</summary>
     public sealed record Ended(WatchEndReason End) : WatchItem;
 }
 
@@ -51,13 +46,10 @@ internal abstract record WatchEndReason
 {
     private WatchEndReason() { }
 
-    /// <summary>The next revision that the watch needs was compacted.</summary>
     /// <param name="OldestRevision">The oldest revision that a watch can start at.</param>
     public sealed record Compacted(long OldestRevision) : WatchEndReason;
 
-    /// <summary>
-    /// The table's state on this node was replaced by a snapshot, or the table was closed. The client can try to resume with a new watch.
-    /// </summary>
+    /// <summary>A snapshot replaced the table's state, or the table was closed. The client can try to resume.</summary>
     public sealed record Replaced : WatchEndReason;
 
     /// <summary>The client resumed from a history that this table does not have: the hash that it sent differs from the table's.</summary>

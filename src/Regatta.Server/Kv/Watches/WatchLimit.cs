@@ -20,7 +20,7 @@ internal sealed class WatchLimit(long maxWatches, long heapBytes)
     private readonly Dictionary<string, long> _countByConnection = new(StringComparer.Ordinal);
     private long _openCount;
 
-    /// <summary>Counts a new watch against the limit. Call <c>Release</c> when the watch ends.</summary>
+    /// <summary>Call <c>Release</c> when the watch ends.</summary>
     /// <param name="connection">The client's address and port.</param>
     /// <exception cref="ServerException">The node or the connection has too many watches.</exception>
     public void Acquire(string connection, KeyRange keys)

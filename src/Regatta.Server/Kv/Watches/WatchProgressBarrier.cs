@@ -25,15 +25,13 @@ internal sealed class WatchProgressBarrier
     public bool IsReached => _laggingWatches.Count == 0;
 
     /// <summary>Asks each watch to catch up to the table's newest revision.</summary>
-    /// <returns>
-    /// The barrier, or null if no single revision can be reported for all the watches, for example because they watch different tables.
-    /// </returns>
+    /// <returns>Null if no single revision can be reported, for example because the watches are on different tables.</returns>
     public static WatchProgressBarrier? TryBegin(OpenWatch[] watches)
     {
         if (watches is not [var first, ..])
             return null;
-        // LastSentRevision can be ahead of Newest, because a revision appears in the changelog just before it becomes the table's current
-        // revision.
+        // LastSentRevision can be ahead of LatestHeader, because a revision appears in the changelog just before it becomes the table's
+        // current revision.
         long revision = Math.Max(first.LatestHeader.Revision, watches.Max(static watch => watch.LastSentRevision));
         // Report nothing if a watch starts in the future: a client that resumed from the reported revision would get events from before
         // that watch's start.

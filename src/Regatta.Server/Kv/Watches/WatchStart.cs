@@ -2,7 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.Server.Kv.Watches;
 
-/// <summary>The point in a table's history at which a watch starts or resumes.</summary>
 /// <param name="Revision">The first revision to deliver, 1 or more. It can be a future revision.</param>
 /// <param name="EventsToSkip">Number of events of that revision to skip, because they were received before.</param>
 /// <param name="Chain">

@@ -8,8 +8,7 @@ internal sealed partial class WatchStream
 {
     private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
     {
-        // Reserve memory only if the watch will read from the changelog. Otherwise (ReadsFromQueue), its events come from a small in-memory
-        // queue.
+        // Events from the small in-memory queue need no reservation.
         if (!watch.Watch.ReadsFromQueue)
             await _replyMemory.ReserveForReadAsync(cancellationToken);
         try

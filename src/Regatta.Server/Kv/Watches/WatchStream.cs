@@ -28,9 +28,6 @@ internal sealed partial class WatchStream(
     private readonly Channel<SendQueueItem> _sendQueue =
         Channel.CreateUnbounded<SendQueueItem>(new UnboundedChannelOptions { SingleReader = true });
 
-    /// <summary>
-    /// The pending progress request for the whole stream, and the task to complete once it is answered. Null if there is none.
-    /// </summary>
     private (WatchProgressBarrier Barrier, TaskCompletionSource Completion)? _pendingProgress;
 
     public async Task RunAsync(TimeSpan progressInterval, CancellationToken cancellationToken)
@@ -196,7 +193,7 @@ internal sealed partial class WatchStream(
         lock (_gate)
             watches = [.. _watches.Values];
         // A progress notification reports one revision for all watches, so they must all read from the same table. If some have yet to
-        // switch to a ring's copy of the table, wake them, and requeue the progress request behind them.
+        // switch to a ring's copy of the table, wake them, and requeue the progress request after them.
         if (watches.Where(static watch => watch.HasSourceChanged).ToList() is [_, ..] switching)
         {
             switching.ForEach(static watch => watch.Wake());
@@ -237,7 +234,6 @@ internal sealed partial class WatchStream(
 
     private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
 
-    /// <summary>Closes the watch with the given id, and returns whether a watch was closed.</summary>
     /// <param name="expected">If not null, the watch that the caller means to close. Another watch with the same id is left open.</param>
     private bool Close(long id, bool byServer, OpenWatch? expected = null)
     {
@@ -281,10 +277,6 @@ internal sealed partial class WatchStream(
         }
     }
 
-    /// <summary>
-    /// A work item for the loop that writes to the stream: a watch that has events to send, a reply to a client's request, or a progress
-    /// request.
-    /// </summary>
     /// <param name="IsEndOfRequests">True if the client has finished sending requests. All replies are queued before this item.</param>
     private readonly record struct SendQueueItem(
         OpenWatch? Watch, WatchMessage? Response, TaskCompletionSource? Progress = null, bool IsEndOfRequests = false);

@@ -55,10 +55,7 @@ internal sealed class ForwardedWrites(
         }
     }
 
-    /// <summary>
-    /// Waits until a forwarded compaction has taken effect on this node too. Reaching the deadline is not an error, because the leader site
-    /// has already committed the compaction.
-    /// </summary>
+    /// <summary>Reaching the deadline is not an error, because the leader site has already committed the compaction.</summary>
     private async Task WaitForCompactionAsync(ByteString name, long revision, CancellationToken deadline)
     {
         if (tables.Find(name) is { } table)

@@ -67,10 +67,7 @@ internal sealed class LocalWrites(
         return new WriteResult(table.Header(result.Revision), result);
     }
 
-    /// <summary>
-    /// Completes a transaction's result by running its reads of past revisions. These reads run after the transaction has been applied, so
-    /// if one fails, the error tells the client that the transaction took effect anyway.
-    /// </summary>
+    /// <summary>These reads run after the transaction is applied, so an error must tell the client that it took effect.</summary>
     private async ValueTask<TxnResult> AddPastReadsAsync(ServedTable table, TxnCommand txn, TxnResult txnResult, CallDeadline deadline)
     {
         try

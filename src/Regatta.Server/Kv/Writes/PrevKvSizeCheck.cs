@@ -13,9 +13,7 @@ internal static class PrevKvSizeCheck
     // The overhead of a record on the wire: an upper bound for its tags, lengths, revisions and version. Matches what PageSize counts.
     private const int RecordOverheadBytes = 48;
 
-    /// <summary>
-    /// Estimates the size of the records in a write's reply: the previous key-value pairs, plus the results of a transaction's reads.
-    /// </summary>
+    /// <summary>Counts the previous key-value pairs, plus the results of a transaction's reads.</summary>
     /// <returns>The size in bytes, or 0 for a command with etcd semantics, which <c>ReplyMemoryReserver</c> measures.</returns>
     /// <exception cref="ServerException">The previous key-value pairs are too large for a reply, or the deadline passed.</exception>
     public static long Measure(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch

@@ -6,9 +6,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Kv.Writes;
 
-/// <summary>
-/// Stamps a write with the author, message and time that the table's history shows. Also attaches the trace context. Thread-safe.
-/// </summary>
+/// <summary>Stamps a write with its author, message, time and trace context. Thread-safe.</summary>
 internal sealed class WriteOriginStamper(Authorizer access, ServerOptions options, TimeProvider time)
 {
     // Store trace contexts only if tracing is configured. Otherwise any client could enlarge Raft log entries by sending a trace header.

@@ -6,10 +6,7 @@ using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Server.Kv.Writes;
 
-/// <summary>
-/// The entry point for every write of a client, from any API and at any site: authorize, validate, route, then propose here
-/// (<see cref="LocalWrites"/>) or forward to the leader site (<see cref="ForwardedWrites"/>). Thread-safe.
-/// </summary>
+/// <summary>The entry point for every write of a client, from any API and at any site. Thread-safe.</summary>
 internal sealed class WritePipeline(
     Authorizer access, HotKeyTracker hotKeys, TrafficCounters traffic, SessionConsistency sessions, LeaderSiteRouter router,
     LocalWrites local, ForwardedWrites forwarded)

@@ -80,10 +80,7 @@ internal sealed partial class AccessAdmin
             call);
     }
 
-    /// <summary>
-    /// Returns operations that delete the matching tokens, except the one that the caller is using. An administrator can therefore use a
-    /// new token to delete their old ones.
-    /// </summary>
+    /// <summary>Spares the token that the caller is using, so that an administrator can delete old tokens with a new one.</summary>
     private static TxnOp[] DeleteTokenOps(AccessPolicy policy, Func<string, bool> matchesOwner, Call call)
     {
         string? callerHash = call.BearerToken is { } token ? AccessRecords.HashToken(token) : null;

@@ -25,10 +25,6 @@ internal sealed partial class AccessAdmin
                 + "and to a follower site that you fully trust";
     }
 
-    /// <summary>
-    /// If the changes add the first access rule, returns extra rules that let the known follower sites keep replicating. Otherwise returns
-    /// an empty array.
-    /// </summary>
     private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
     {
         if (!before.IsUnrestricted || catalogue.AllSiteNodes().IsEmpty

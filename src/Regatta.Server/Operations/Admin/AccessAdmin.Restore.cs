@@ -15,7 +15,6 @@ internal sealed partial class AccessAdmin
             + "Use the certificate or token of an administrator of the site that was backed up, or restore with --without-access-rules");
 
     /// <summary>Installs all access records of a backup in one revision, unless the site has its own. Always adds revoked keys.</summary>
-    /// <param name="isDryRun">Whether to run only the checks, without changing anything.</param>
     public async Task<RestoreAccessResponse> RestoreAsync(Call call, AccessCopy? copy, bool isDryRun)
     {
         access.AuthorizeAccessChange(call, isDryRun ? "the rules of a backup (dry run)" : "the rules of a backup");

@@ -8,10 +8,7 @@ using AccessChanged = Regatta.Protocol.V1Ext.AccessChanged;
 
 namespace Regatta.Server.Operations.Admin;
 
-/// <summary>
-/// Lets administrators list and change the access rules and tokens in the catalogue. Refuses any change that would lock the caller out.
-/// Methods that make a change return the catalogue's revision. Thread-safe.
-/// </summary>
+/// <summary>Refuses any change that would lock the caller out. Changes return the catalogue's revision. Thread-safe.</summary>
 internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessWriter writer, Authorizer access, SiteLeadership leadership, CallDeadlinePool deadlines,
     TimeProvider time)

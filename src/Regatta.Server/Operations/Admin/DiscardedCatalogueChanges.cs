@@ -7,20 +7,15 @@ using Regatta.Server.Events;
 
 namespace Regatta.Server.Operations.Admin;
 
-/// <summary>
-/// Describes, for <c>regatta site surplus</c>, the catalogue changes that this site discarded when another site was promoted.
-/// </summary>
+/// <summary>Describes the catalogue changes that a promotion discarded, for <c>regatta site surplus</c>.</summary>
 internal static class DiscardedCatalogueChanges
 {
     /// <summary>
     /// Rewrites changes to tables, access rules and tokens as readable text. In each returned event, the key names what changed, such as
     /// "the table orders", and the value has details, such as a rule's rights.
     /// </summary>
-    /// <param name="changes">The changes to <paramref name="catalogue"/> that this site discarded when another site was promoted.</param>
     /// <param name="table">If not empty, only the creation and deletion of this table are returned.</param>
-    /// <param name="includesAccess">
-    /// False if the caller is not allowed to list access rules. The result then says only that a rule or token changed.
-    /// </param>
+    /// <param name="includesAccess">If false, the result says only that a rule or token changed.</param>
     public static IEnumerable<WatchEvent> Describe(
         ITableReader catalogue, IEnumerable<WatchEvent> changes, string table, bool includesAccess)
     {

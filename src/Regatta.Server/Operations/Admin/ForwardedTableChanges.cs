@@ -6,10 +6,7 @@ using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Server.Operations.Admin;
 
-/// <summary>
-/// At a follower site: forwards the creation or deletion of a table to the leader site, and waits until this node has applied it.
-/// Thread-safe.
-/// </summary>
+/// <summary>Forwards the creation or deletion of a table, and waits until this node has applied it. Thread-safe.</summary>
 internal sealed class ForwardedTableChanges(
     LeaderSiteRouter router, ILeaderSiteForwarder leaderSite, ServedTables served, ReplicationWaiter catchUp, TimeProvider time)
 {

@@ -9,11 +9,7 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Server.Operations.Admin;
 
-/// <summary>Serves the operators' calls that add, remove and list the nodes of this site.</summary>
-/// <param name="findExposedPort">
-/// Checks whether this node's security options are safe for a proposed membership, given as node ids and HOST:PORT addresses. Returns a
-/// description of the problem, or null if there is none.
-/// </param>
+/// <param name="findExposedPort">Returns why the security options are unsafe for the given nodes, or null.</param>
 internal sealed class MembershipAdmin(
     Authorizer access, ServedTables tables, ISiteMembership membership, SiteLeadership leadership, CallDeadlinePool deadlines,
     ServerOptions options, Func<IEnumerable<KeyValuePair<long, string>>, string?> findExposedPort)

@@ -78,7 +78,7 @@ internal sealed class TableAdmin(
         sessions.ThrowIfOtherHistory(call, ByteString.CopyFromUtf8(name));
     }
 
-    /// <returns>The new table's incarnation number, which distinguishes it from earlier tables of the same name.</returns>
+    /// <returns>The new table's incarnation number.</returns>
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
         long epoch = catalogue.Epoch.Number;

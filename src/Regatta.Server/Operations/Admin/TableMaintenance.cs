@@ -15,15 +15,11 @@ using FollowingResponse = Regatta.Protocol.V1Ext.FollowingResponse;
 
 namespace Regatta.Server.Operations.Admin;
 
-/// <summary>The status of a table's replica on this node, for health checks: Raft indexes, size and fault.</summary>
 /// <param name="StoreBytes">Estimated bytes on disk and in write buffers.</param>
 /// <param name="Fault">The reason why the table is out of service, or null if it is healthy.</param>
 internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long AppliedIndex, long StoreBytes, string? Fault);
 
-/// <summary>
-/// Serves the operators' calls for a table: check its health, move its Raft leader, compare its replicas, and recover it after a disaster.
-/// Thread-safe.
-/// </summary>
+/// <summary>Serves the operators' calls for a table. Thread-safe.</summary>
 internal sealed class TableMaintenance(
     Authorizer access, ServedTables tables, WriteGate gate, INodeAdminClient site, ReplicaHashComparison comparison,
     ReplicationAdmin following, IGroupHost groups, RingAlias alias, CallDeadlinePool deadlines, TimeProvider time)
@@ -33,15 +29,13 @@ internal sealed class TableMaintenance(
     // How often to resend a request to replace a table with the leader site's copy. The request is lost if the table's Raft leader changes.
     private static readonly TimeSpan AdoptRetryInterval = TimeSpan.FromMilliseconds(200);
 
-    // Serializes reads of quarantined (discarded) table data, which only one reader can open at a time.
+    // Serializes reads of quarantined table data, which only one reader can open at a time.
     private SemaphoreSlim QuarantineReadLock { get; } = new(1);
 
-    /// <summary>Returns a reply header with the table's newest revision. The caller is responsible for authorization.</summary>
+    /// <summary>The caller is responsible for authorization.</summary>
     public async Task<ReplyHeader> GetHeaderAsync(Call call, ByteString name) => alias.LatestHeader(await OpenAsync(call, name));
 
-    /// <summary>
-    /// Authorizes an etcd call that is a no-op in Regatta but needs the same rights as in etcd, and returns its reply header.
-    /// </summary>
+    /// <summary>For etcd calls that are no-ops in Regatta, but need the same rights as in etcd.</summary>
     /// <param name="needsAdmin">If false, any authenticated caller is allowed.</param>
     public Task<ReplyHeader> AuthorizeAndGetHeaderAsync(Call call, ByteString name, bool needsAdmin)
     {
@@ -52,7 +46,7 @@ internal sealed class TableMaintenance(
         return GetHeaderAsync(call, name);
     }
 
-    /// <summary>Returns the status of this node's replica of a table. Open to any authenticated caller.</summary>
+    /// <summary>Open to any authenticated caller.</summary>
     public async Task<TableHealth> GetHealthAsync(Call call, ByteString name)
     {
         access.AuthorizeListing(call);
@@ -61,9 +55,7 @@ internal sealed class TableMaintenance(
         return new TableHealth(alias.LatestHeader(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
     }
 
-    /// <summary>
-    /// Returns this node's hash of the table's whole history up to a revision. The hash is the same on all nodes of all sites.
-    /// </summary>
+    /// <summary>The hash of a revision is the same on all nodes of all sites.</summary>
     /// <param name="revision">The revision to hash, or 0 or less for the newest.</param>
     public async Task<(ReplyHeader Header, ChainHashLookup Chain)> GetChainHashAsync(Call call, ByteString name, long revision)
     {
@@ -139,9 +131,7 @@ internal sealed class TableMaintenance(
     }
 
     /// <summary>Replaces this follower site's copy of a table with the leader site's copy.</summary>
-    /// <param name="waitForCompletion">
-    /// True to wait until the table has been replaced. False to return once the replacement has been requested.
-    /// </param>
+    /// <param name="waitForCompletion">False to return once the replacement has been requested.</param>
     /// <returns>A header with the table's revision before the replacement.</returns>
     public async Task<ReplyHeader> AdoptLeaderCopyAsync(Call call, ByteString name, bool waitForCompletion)
     {

@@ -8,15 +8,11 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Operations.Backups;
 
-/// <summary>
-/// Converts the manifest of a table's snapshot (its revision and list of files) to the Backup service's message and back.
-/// </summary>
 internal static class BackupManifestMessages
 {
     private const int HashBytes = 16;
     private const ulong MaxFileBytes = 1UL << 40;
 
-    /// <summary>Converts a snapshot's manifest to the Backup service's message.</summary>
     /// <param name="epoch">
     /// A lower bound on the table's epoch number when the snapshot was taken. The manifest does not record the epoch.
     /// </param>

@@ -77,7 +77,6 @@ internal sealed partial class BackupScheduler(
         }
     }
 
-    /// <summary>Makes a backup if it is time for one.</summary>
     /// <returns>The delay before the next check.</returns>
     private async Task<TimeSpan> BackUpIfDueAsync(BackupRepository backups, CancellationToken token)
     {

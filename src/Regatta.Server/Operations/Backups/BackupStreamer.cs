@@ -77,10 +77,7 @@ internal sealed class BackupStreamer(
         await _limit.RunAsync(GetClientId(call), () => SendArchiveAsync(call, name, reauthorize, send));
     }
 
-    /// <summary>
-    /// Identifies a client by its name, or else by its address. The port is left out, so that all of a client's connections count as one
-    /// client.
-    /// </summary>
+    /// <summary>Leaves out the port, so that all connections of an anonymous client count as one client.</summary>
     private string GetClientId(Call call) =>
         access.GetCaller(call) is { Name: { Length: > 0 } name } ? name : call.PeerAddress[..(call.PeerAddress.LastIndexOf(':') + 1)];
 

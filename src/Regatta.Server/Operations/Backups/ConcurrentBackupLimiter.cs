@@ -12,7 +12,6 @@ internal sealed class ConcurrentBackupLimiter
     private readonly Lock _gate = new();
     private readonly List<string> _activeClients = [];
 
-    /// <summary>Runs <paramref name="copy"/>, and counts it as one of the client's running backups until it completes.</summary>
     /// <exception cref="ServerException">The client or this node already has the maximum number of backups running.</exception>
     public async Task RunAsync(string client, Func<Task> copy)
     {

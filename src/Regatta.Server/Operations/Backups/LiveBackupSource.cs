@@ -13,7 +13,6 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Operations.Backups;
 
-/// <summary>Gives the backup code access to this node's tables: lists them and takes their snapshots.</summary>
 internal sealed class LiveBackupSource(
     ServerOptions options, ServedTables served, TableCatalogue catalogue, IGroupHost groups, ReadFreshnessGate freshness) : IBackupSource
 {
@@ -49,7 +48,6 @@ internal sealed class LiveBackupSource(
         return ToCatalogueCopy(state, epoch, view);
     }
 
-    /// <summary>Copies the catalogue's table names, access rules and quotas for a backup.</summary>
     /// <param name="view">The catalogue at the revision of <paramref name="state"/>, or a later one.</param>
     public static CatalogueCopy ToCatalogueCopy(CatalogueState state, long epoch, ITableView view) => new()
     {
@@ -61,9 +59,7 @@ internal sealed class LiveBackupSource(
         Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,
     };
 
-    /// <summary>
-    /// Takes a snapshot of a table, and returns it with a description of its files and staleness. Call this after a read barrier.
-    /// </summary>
+    /// <summary>Call this after a read barrier.</summary>
     public async Task<(ISnapshotFileSet Copy, TableFiles Files)> OpenCopyAsync(ServedTable table, CancellationToken cancellationToken)
     {
         // Read the staleness before the revision, so that the copy is at least as fresh as reported.

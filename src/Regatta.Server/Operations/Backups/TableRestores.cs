@@ -18,10 +18,7 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Operations.Backups;
 
-/// <summary>
-/// Restores tables from backups at the leader site. <see cref="PrefilledTableCreator"/> keeps each table invisible to clients until it is
-/// fully restored. Thread-safe.
-/// </summary>
+/// <summary>Restores tables at the leader site. Clients do not see a table until it is fully restored. Thread-safe.</summary>
 internal sealed partial class TableRestores(
     PrefilledTableCreator hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, WriteGate gate, ServedTables served,
     HistoryBreakProposer breaks, NodeDirectory directory, ServerOptions options, StagedTableRestoreGuard staged,
@@ -35,9 +32,7 @@ internal sealed partial class TableRestores(
 
     /// <summary>Restores a table from a backup, and completes when the table is usable on this node.</summary>
     /// <param name="read">Reads part of a backup file, given the file's index in the manifest, an offset and a byte count.</param>
-    /// <returns>
-    /// The restored table's incarnation number, which distinguishes it from earlier tables of the same name. 0 for a dry run.
-    /// </returns>
+    /// <returns>The restored table's incarnation number, or 0 for a dry run.</returns>
     /// <exception cref="ServerException">
     /// The restore was refused and changed nothing, unless the status is UNKNOWN: then it might have taken effect.
     /// </exception>

@@ -46,9 +46,7 @@ internal sealed class ClusterEventTimeline(
     private IEnumerable<TimelineEvent> GetReleaseEvents(ServedTable table) => staged.GetDecision(table)?.Log.Reverse()
         .Select(step => new TimelineEvent { TimeMs = step.TimeMs, Table = table.Name, Release = step }) ?? [];
 
-    /// <summary>
-    /// Finds past promotions of sites by scanning the catalogue's changelog, where each promotion starts a new site epoch.
-    /// </summary>
+    /// <summary>Scans the catalogue's changelog for new epochs.</summary>
     private async Task<(List<TimelineEvent> Events, bool LacksOlder)> ReadPromotionsAsync(Call call)
     {
         List<TimelineEvent> promotions = [];

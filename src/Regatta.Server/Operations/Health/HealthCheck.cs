@@ -53,9 +53,7 @@ internal sealed class HealthCheck(
         return health;
     }
 
-    /// <summary>
-    /// Returns a table's <see cref="NodeStallDetector.LagOf">lag</see>. Null if it is unknown, or the caller is a stranger.
-    /// </summary>
+    /// <summary>Null if the <see cref="NodeStallDetector.LagOf">lag</see> is unknown, or the caller may not list tables.</summary>
     public TimeSpan? GetLag(Call call, string table) =>
         served.Snapshot.Find(table) is { } servedTable && access.AllowsListing(call)
             ? progress.LagOf(alias.GetReadSource(servedTable))

@@ -48,10 +48,7 @@ internal sealed class MetricSampler(TrafficCounters traffic, TimeProvider time)
         return sample;
     }
 
-    /// <summary>
-    /// Returns a site's staleness at the time of its report, by subtracting the report's age. Otherwise the graph would rise between
-    /// reports and drop with each new one.
-    /// </summary>
+    /// <summary>Subtracts the report's age. Otherwise the graph would rise between reports and drop with each new one.</summary>
     private static SiteStaleness StalenessAtReport(SiteReport site) =>
         new() { Name = site.Name, StalenessMs = site.StalenessMs - Math.Min(site.AgeMs, site.StalenessMs) };
 

@@ -42,9 +42,7 @@ internal sealed class NodeStatusHandler(
     public static string Version { get; } =
         typeof(NodeStatusHandler).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
 
-    /// <summary>
-    /// Returns the most frequently accessed keys, summed over the site's nodes. Nodes that do not answer in time are left out.
-    /// </summary>
+    /// <summary>Nodes that do not answer in time are left out.</summary>
     public async Task<HotKeysResponse> GetHotKeysAsync(Call call)
     {
         access.Authorize(call, RequiredAccess.ReadAll(AccessRule.AllTables));
@@ -76,15 +74,11 @@ internal sealed class NodeStatusHandler(
         return reply;
     }
 
-    /// <summary>
-    /// Returns a warning for each token or access rule that was revoked but is still in effect. Show these only to callers who can read all
-    /// tables.
-    /// </summary>
+    /// <summary>Show these only to callers who can read all tables.</summary>
     public IEnumerable<string> RevocationWarnings() => control.Policy.PendingRevocations.Select(static record =>
         $"{record} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
             + "add an administrator and revoke it again, or grant it again to keep it");
 
-    /// <summary>Returns a warning that names the tokens that expire soon, if there are any.</summary>
     /// <param name="owner">Whose tokens to include, or null for all.</param>
     public IEnumerable<string> TokenExpiryWarnings(string? owner) => control.Policy.ExpiringTokens(time.GetUtcNow())
         .Where(token => owner is null || token.Owner.Name == owner)

@@ -13,7 +13,7 @@ internal sealed class RecentMetrics(TrafficCounters traffic, SiteHealthQueries r
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(SampleAsync, MetricSampler.Interval, time, logger, cancellationToken);
 
-    /// <summary>Returns the samples of the last hour. The caller is responsible for authorization.</summary>
+    /// <summary>The caller is responsible for authorization.</summary>
     public RecentMetricsResponse Read() => new() { Samples = { _samples.All } };
 
     private Task SampleAsync(CancellationToken cancellationToken)

@@ -73,9 +73,7 @@ internal sealed class ReplicationHealthCheck(IReadOnlyList<FollowedTable> tables
     private bool IsLagging(FollowedTable table) =>
         table.Following.State != State.Following || table.Following.StalenessMs > _maxStalenessMs;
 
-    /// <summary>
-    /// Whether a table's replication is unhealthy. Catching up is normal under load, as long as the staleness stays within the limit.
-    /// </summary>
+    /// <summary>Catching up is normal under load, as long as the staleness stays within the limit.</summary>
     private bool IsUnhealthy(FollowedTable table) =>
         table.Following is not { Reason: "", State: State.Following or State.CatchingUp } || table.Following.StalenessMs > _maxStalenessMs;
 }

@@ -27,9 +27,7 @@ internal sealed class RevisionPropagationCheck(
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>
-    /// Waits until the requested sites have the revision or the request's wait time is up, and returns each site's status.
-    /// </summary>
+    /// <summary>Also returns each site's status if the request's wait time is up.</summary>
     /// <exception cref="ServerException">The revision is not part of the table's history here, or a pattern matches no site.</exception>
     public async Task<RevisionSitesResponse> WaitForSitesAsync(Call call, RevisionSitesRequest request)
     {
@@ -61,10 +59,7 @@ internal sealed class RevisionPropagationCheck(
             : null;
     }
 
-    /// <summary>
-    /// Determines from another site's report whether that site has the given revision. This node must have the revision too, because its
-    /// history is used for comparison.
-    /// </summary>
+    /// <summary>This node must have the revision too, because the site's history is compared with its own.</summary>
     public static RevisionAtSite GetPresence(SiteReport site, string table, long incarnation, ITableReader local, ulong revision)
     {
         (Presence presence, string reason) = site.Positions.FirstOrDefault(position => position.Table == table) switch
@@ -108,15 +103,12 @@ internal sealed class RevisionPropagationCheck(
         return await CheckSitesAsync(request, revision, call.Cancellation);
     }
 
-    /// <summary>
-    /// Returns which sites have the revision now, without waiting for lagging sites to catch up. Does not check authorization.
-    /// </summary>
+    /// <summary>Does not wait for lagging sites, and does not check authorization.</summary>
     public async Task<RevisionSitesResponse> CheckSitesAsync(
         RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
     {
         ServedTable requested = served.Get(request.Table);
-        // A ring table starts as a copy of the staged table at revision Fork. Look up later revisions in the ring table, and all others in
-        // the staged table.
+        // A ring table starts as a copy of the staged table at ForkRevision. Only later revisions are looked up in it.
         ServedTable table = alias.GetReadSource(requested) is var ring && revision > (ulong)ring.Group.Reader.Staging.ForkRevision
             ? ring
             : requested;

@@ -24,8 +24,7 @@ internal sealed class SiteHealthReporter(
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan ReportForwardInterval = TimeSpan.FromSeconds(1);
 
-    // How often to check for reports to send while a client is waiting for sites to reach a revision. Replaces ReportForwardInterval during
-    // that time.
+    // Replaces ReportForwardInterval while a client is waiting for sites to reach a revision.
     private static readonly TimeSpan FastPollInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan MinDelay = TimeSpan.FromMilliseconds(10);
 
@@ -42,13 +41,12 @@ internal sealed class SiteHealthReporter(
     private Guid _upstreamSiteId;
     private TimeSpan _nextReportAt;
 
-    // The earliest time at which a change in this site's state can trigger an extra report. Limits such reports to one per
-    // ReportForwardInterval.
+    // Limits the extra reports that state changes trigger to one per ReportForwardInterval.
     private TimeSpan _extraReportAllowedAt;
 
     private bool IsReporter => catalogue.Group.LeaderNodeId == options.RaftNodeId;
 
-    /// <summary>Sends the health reports of this site and its downstream sites upstream, until cancelled. Call this only once.</summary>
+    /// <summary>Call this only once.</summary>
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(RunOnceAsync, [positions.TrackingStarted], time, logger, stopping);
 
@@ -98,10 +96,7 @@ internal sealed class SiteHealthReporter(
         _sender.AddLocal(_lastReport, startedAt);
     }
 
-    /// <summary>Tries to send health reports to the upstream site.</summary>
-    /// <returns>
-    /// False if there is no upstream site, if it does not answer, or if its epoch differs from the latest that this node knows.
-    /// </returns>
+    /// <returns>False if there is no upstream, it does not answer, or its epoch is not the latest that this node knows.</returns>
     private async Task<bool> TrySendAsync(CancellationToken stopping)
     {
         try

@@ -17,7 +17,6 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>The result of a <see cref="SiteWideHealthCheck"/>.</summary>
 /// <param name="Report">The site's health report, as of the start of the check.</param>
 /// <param name="CheckedNodes">Ids of the nodes that answered.</param>
 /// <param name="RequestedTables">
@@ -38,9 +37,7 @@ internal sealed class SiteWideHealthCheck(
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
-    /// <param name="withDetails">
-    /// False to omit sensitive details, so that the report can be shown to other sites and to unprivileged callers.
-    /// </param>
+    /// <param name="withDetails">Must be false if other sites or unprivileged callers see the report.</param>
     public async Task<SiteCheckResult> RunAsync(bool withDetails, CancellationToken cancellationToken)
     {
         Task<FollowingResponse> replication = following.GetSiteStatusAsync(cancellationToken);

@@ -59,9 +59,7 @@ internal sealed partial class ImportSnapshotLoader(
         return new ImportStatus { Incarnation = incarnation, Revision = first.Revision, Source = first.Source };
     }
 
-    /// <summary>
-    /// Returns an error if the existing table must not be replaced; otherwise null. An import never overwrites data that clients wrote.
-    /// </summary>
+    /// <summary>An import never overwrites data that clients wrote.</summary>
     private async Task<ServerError?> CheckReplaceableAsync(
         CatalogueTable? existing, long restartIncarnation, CancellationToken cancellationToken)
     {
@@ -86,10 +84,7 @@ internal sealed partial class ImportSnapshotLoader(
             : null;
     }
 
-    /// <summary>
-    /// Loads the imported keys into the new table. Also records the current epoch in the table, because doing so later would use up a
-    /// revision, and revisions must match the source's.
-    /// </summary>
+    /// <summary>Also records the current epoch. Doing so later would use up a revision, and they must match the source's.</summary>
     private async Task FillAsync(
         PendingRestore restore, ITableGroup group, IAsyncEnumerable<IReadOnlyList<ImportedRecord>> pages,
         CancellationToken cancellationToken)

@@ -10,7 +10,6 @@ namespace Regatta.Server.Operations.Imports;
 /// <summary>Validates the keys that an import sends, and converts them to records and commands. Pure.</summary>
 internal static class ImportedKeyConverter
 {
-    /// <summary>Validates one key of the source's snapshot at the given revision, and converts it to a record.</summary>
     /// <exception cref="ServerException">The key's metadata is inconsistent, or the key or value exceeds a size limit.</exception>
     public static ImportedRecord ToRecord(ImportedKey key, long revision, Limits limits)
     {
@@ -23,10 +22,7 @@ internal static class ImportedKeyConverter
         return new ImportedRecord(new KeyRecord(kv.Key.Memory, header, kv.Value.Memory), key.LeaseTtlSeconds);
     }
 
-    /// <summary>
-    /// Converts imported changes to a replication batch with one command per revision. The table computes the keys' versions and create
-    /// revisions itself.
-    /// </summary>
+    /// <summary>Makes one command per revision. The table computes the keys' versions and create revisions itself.</summary>
     /// <exception cref="ServerException">
     /// There are no changes, their revisions are not consecutive, or a key or value exceeds a size limit.
     /// </exception>

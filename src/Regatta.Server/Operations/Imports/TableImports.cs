@@ -37,9 +37,7 @@ internal sealed partial class TableImports(
     private static readonly ServerError TablesDisabledError = ServerError.Precondition(
         "this node cannot import tables, because its tables.enabled setting is false; set it to true, or use another node");
 
-    /// <param name="isAudited">
-    /// If false, only denied calls go to the audit log. An entry for every imported revision would flood it.
-    /// </param>
+    /// <param name="isAudited">If false, only denied calls are audited. An entry per revision would flood the log.</param>
     /// <exception cref="ServerException">The caller is not allowed to import this table, or this node does not accept imports.</exception>
     public void Admit(Call call, string name, bool isAudited)
     {
@@ -94,7 +92,6 @@ internal sealed partial class TableImports(
         using CallDeadline deadline = deadlines.Start(call);
         (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
         ReplicatedBatch batch = ImportedKeyConverter.ToBatch(table.Incarnation, changes, table.RequestLimits);
-        // Apply the batch only if the import is still running and the table is at exactly the revision that precedes the batch.
         if (status.FinishedRevision > 0 || status.Revision != batch.BaseRevision)
             return status;
         // Check for low disk space here. ProposeAsync skips that check for a ReplicatedBatch, because such a batch normally holds changes

@@ -33,7 +33,6 @@ internal sealed class TableReplacements(
     private int _activeBuildCount;
 
     /// <param name="accept">Tells the client to send its records. Not called if the first request is also the last.</param>
-    /// <param name="receive">Receives the client's next request.</param>
     /// <exception cref="ServerException">In the same cases as for <see cref="TableRestores.RestoreAsync"/>.</exception>
     /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
     public async Task<ReplaceResponse> ReplaceAsync(

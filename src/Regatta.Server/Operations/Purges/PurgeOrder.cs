@@ -40,9 +40,6 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
     /// <summary>Whether the name refers to the purged table, its draft or one of its ring tables.</summary>
     public bool AppliesTo(string name) => name == Table || StagedTableNames.TableOf(name) == Table;
 
-    /// <summary>
-    /// Builds a compare-and-swap transaction that replaces the table's previous purge request, <paramref name="previous"/>, with this one.
-    /// </summary>
     public TxnCommand ToReplaceTxn(PurgeOrder? previous)
     {
         byte[] key = Encoding.UTF8.GetBytes(Prefix + Table);

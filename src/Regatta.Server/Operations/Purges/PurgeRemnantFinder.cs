@@ -8,9 +8,7 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Operations.Purges;
 
-/// <summary>
-/// Finds purged history that this node still holds in its tables, its quarantine directory or its backup storage. Thread-safe.
-/// </summary>
+/// <summary>Finds purged history in this node's tables, quarantine directory and backup storage. Thread-safe.</summary>
 internal sealed partial class PurgeRemnantFinder(
     TablePurger purger, IGroupHost host, TableCatalogue catalogue, ServedTables served, ServerOptions options, TimeProvider time,
     ILogger<PurgeRemnantFinder> logger)
@@ -27,10 +25,7 @@ internal sealed partial class PurgeRemnantFinder(
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(ListBackupsAsync, [_backupListingRequested], time, logger, stopping);
 
-    /// <summary>Reports where this node still holds history that should be purged.</summary>
-    /// <returns>
-    /// Null if no purge was ever requested, or if this node has not yet processed the catalogue up to the latest purge request.
-    /// </returns>
+    /// <returns>Null if no purge was ever requested, or this node has not processed the latest request yet.</returns>
     public PurgeReport? CreateReport()
     {
         if (catalogue.Read(PurgeOrder.ReadAll) is not [.., var latest] orders || served.Snapshot.CatalogueRevision < latest.ModRevision)
@@ -126,8 +121,6 @@ internal sealed partial class PurgeRemnantFinder(
 
     private sealed record PurgeProgress(Guid OrderId, string UnfinishedTables);
 
-    /// <summary>A listing of the backup storage.</summary>
-    /// <param name="ProgressAtRequest">This node's purge progress when the listing was requested.</param>
     /// <param name="Backups">Null if the backup storage could not be read.</param>
     /// <param name="OrphanedFiles">The files that belong to none of the listed backups.</param>
     private sealed record BackupListing(PurgeProgress ProgressAtRequest, BackupList? Backups, string[] OrphanedFiles);

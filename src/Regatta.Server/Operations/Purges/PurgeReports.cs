@@ -4,13 +4,9 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Operations.Purges;
 
-/// <summary>
-/// Combines purge progress reports. A node or site that has not confirmed the latest purge is assumed to still have the data. No side
-/// effects.
-/// </summary>
+/// <summary>A node or site that has not confirmed the latest purge is assumed to still have the data. No side effects.</summary>
 internal static class PurgeReports
 {
-    /// <summary>Merges the nodes' purge reports into one report for the site.</summary>
     /// <param name="local">This node's report. If null, the result is null too.</param>
     /// <param name="nodes">All nodes of the site with their reports. The report is null if the node did not provide one.</param>
     public static PurgeReport? MergeNodes(PurgeReport? local, IEnumerable<(long Id, PurgeReport? Report)> nodes) =>

@@ -34,9 +34,7 @@ internal sealed partial class TablePurger(
 
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RunOnceAsync, [reconciler.Reconciled], time, logger, stopping);
 
-    /// <summary>
-    /// Returns the reasons why this node's tables or Raft log might still hold the data to be purged. Empty if the purge is complete here.
-    /// </summary>
+    /// <summary>Covers this node's tables and Raft log. Empty if the purge is complete here.</summary>
     public IEnumerable<string> GetUnfinishedReasons(PurgeOrder order, CatalogueState state)
     {
         foreach (long groupId in state.DeletedGroupIds.Where(id => !host.Purges.IsPurged(id)).Order())
@@ -91,10 +89,7 @@ internal sealed partial class TablePurger(
             : Timeout.InfiniteTimeSpan;
     }
 
-    /// <summary>
-    /// Returns the tables to purge, each with the last revision to remove. Tables that this site is not allowed to store are purged too,
-    /// and are returned with revision 0.
-    /// </summary>
+    /// <summary>Includes the tables that this site is not allowed to store, with revision 0.</summary>
     private static IEnumerable<(ServedTable Table, long Through)> GetTablesToPurge(PurgeOrder[] orders, ServedTableSet tables)
     {
         foreach (PurgeOrder order in orders)

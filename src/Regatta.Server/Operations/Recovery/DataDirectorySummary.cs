@@ -9,14 +9,11 @@ namespace Regatta.Server.Operations.Recovery;
 public sealed record DataDirectorySummary(
     long NodeId, bool Leads, ImmutableArray<OfflineTableSummary> Tables, ImmutableArray<string> OtherSites);
 
-/// <summary>One table in the data directory of a stopped node.</summary>
 /// <param name="Revision">The table's latest revision on this disk.</param>
 /// <param name="Problem">Why the table is missing or incomplete on this disk, or null if it is complete.</param>
 public sealed record OfflineTableSummary(string Name, long Revision, string? Problem)
 {
-    /// <summary>
-    /// Whether the node had detected that its copy of the table differs from the other nodes' copies, and so might be wrong.
-    /// </summary>
+    /// <summary>Whether the node had detected that its copy differs from those of the other nodes.</summary>
     public bool HasDiverged { get; init; }
 
     /// <summary>The number of the latest epoch that the table has recorded.</summary>

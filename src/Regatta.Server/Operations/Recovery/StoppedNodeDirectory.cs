@@ -85,9 +85,7 @@ public sealed class StoppedNodeDirectory : IDisposable
         _directory.CompleteSiteRecover(predecessorEpoch: Contents.Leads ? _epoch : Identity.PredecessorEpoch, _time.GetUtcNow());
     }
 
-    /// <summary>
-    /// Opens the tables and access rules as a backup source. The source is valid until this object is disposed or a recovery begins.
-    /// </summary>
+    /// <summary>The source is valid until this object is disposed or a recovery begins.</summary>
     /// <exception cref="StorageRefusedException">The node had not finished fetching the catalogue.</exception>
     public IBackupSource OpenTables()
     {

@@ -133,9 +133,7 @@ internal sealed class BoundedJsonSchema
         _ => 0,
     };
 
-    /// <summary>
-    /// Describes the innermost validation failure. Skips <c>if</c> and <c>not</c> subschemas, whose failure is not an error.
-    /// </summary>
+    /// <summary>Skips <c>if</c> and <c>not</c> subschemas, whose failure is not an error.</summary>
     private static string Explain(EvaluationResults failed)
     {
         if (failed.Details?.Find(part => !part.IsValid
@@ -170,9 +168,7 @@ internal sealed class BoundedJsonSchema
     }
 
     /// <summary>Sets a timeout on a schema keyword's regular expressions, and throws if the keyword is an unsupported reference.</summary>
-    /// <returns>
-    /// True if evaluating the keyword can recurse or backtrack. The caller must then wrap it in a <c>WorkLimiter</c> to limit its work.
-    /// </returns>
+    /// <returns>True if the keyword can recurse or backtrack, and so needs a <c>WorkLimiter</c>.</returns>
     private static bool PrepareForLimiter(KeywordData keyword)
     {
         switch (keyword.Handler.Name)
@@ -199,10 +195,7 @@ internal sealed class BoundedJsonSchema
         }
     }
 
-    /// <summary>
-    /// Wraps a schema keyword to limit its work. Throws if the step or depth limit is exceeded, and otherwise evaluates the wrapped
-    /// keyword, which is stored in <see cref="KeywordData.Value"/>.
-    /// </summary>
+    /// <summary>Checks the step and depth limits, and then evaluates the keyword in <see cref="KeywordData.Value"/>.</summary>
     private sealed class WorkLimiter : IKeywordHandler
     {
         public string Name => "checkpoint";

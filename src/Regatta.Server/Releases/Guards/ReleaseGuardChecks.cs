@@ -5,10 +5,7 @@ using static Regatta.Server.Releases.Guards.TextExcerpt;
 
 namespace Regatta.Server.Releases.Guards;
 
-/// <summary>
-/// Checks a release or hotfix against the release plan's guards: limits on deletions and growth, and JSON schemas for values. The plan must
-/// already be validated. Each violation is returned as a message, which can quote values from the table.
-/// </summary>
+/// <summary>The plan must already be validated. Each violation is returned as a message, which can quote values from the table.</summary>
 internal static class ReleaseGuardChecks
 {
     // Growth up to this many bytes is always allowed. Percentages mean little for small values: "on" to "off" grows by 50%.
@@ -21,7 +18,7 @@ internal static class ReleaseGuardChecks
     private const int MaxViolationsPerError = 3;
     private const int MaxViolationLength = 250;
 
-    /// <summary>Returns the guard violations of a set of changes. Evaluated lazily, so checking stops once the caller has enough.</summary>
+    /// <summary>Evaluated lazily, so checking stops once the caller has enough.</summary>
     /// <param name="table">The table's number of keys and total size before the changes.</param>
     public static IAsyncEnumerable<string> FindViolationsAsync(
         ReleasePlan plan, IReadOnlyList<ValueChange> changes, (long Keys, long Bytes) table, SchemaGuard schemas,
@@ -34,8 +31,8 @@ internal static class ReleaseGuardChecks
         TruncateList(await violations.Take(MaxListedViolations + 1).ToArrayAsync(), MaxListedViolations);
 
     /// <summary>
-    /// Builds the error for a refused release or hotfix. The audit log records only an error's first line, so the violations start on the
-    /// second line to keep the values that they quote out of that log.
+    /// The audit log records only an error's first line, so the violations start on the second line to keep the values that they quote out
+    /// of that log.
     /// </summary>
     public static ServerException ViolationError(string summary, IEnumerable<string> violations) =>
         ServerError.Precondition(string.Join("\n  ", TruncateList(violations, MaxViolationsPerError).Prepend(summary))).ToException();

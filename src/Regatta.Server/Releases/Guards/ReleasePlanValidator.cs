@@ -10,7 +10,8 @@ namespace Regatta.Server.Releases.Guards;
 internal static class ReleasePlanValidator
 {
     // Rings never share a revision number. Each ring uses only the numbers with one remainder modulo 64, and 31 remainders are available
-    // (see Staging). A plan can use at most half of them, because the old and new rings coexist while a plan is being replaced.
+    // (see StagedRevisionScheme). A plan can use at most half of them, because the old and new rings coexist while a plan is being
+    // replaced.
     private const int MaxRings = 15;
 
     // The plan's size is limited because it is stored again with every step of a release.
@@ -56,9 +57,7 @@ internal static class ReleasePlanValidator
             .FirstOrDefault(static problem => problem is not null);
     }
 
-    /// <summary>
-    /// Returns an error if a ring matches no known site. The last ring is exempt, because it also takes sites that are added later.
-    /// </summary>
+    /// <summary>The last ring is exempt, because it also takes sites that are added later.</summary>
     public static ServerError? CheckEmptyRings(ReleasePlan plan, IReadOnlyCollection<string> sites) =>
         plan.Rings.SkipLast(1).FirstOrDefault(ring => !sites.Any(site => plan.RingOf(site).Name == ring.Name)) is { } empty
             ? ErrorAt(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "

@@ -5,10 +5,7 @@ using static Regatta.Server.Releases.Guards.TextExcerpt;
 
 namespace Regatta.Server.Releases.Guards;
 
-/// <summary>
-/// Checks a release plan's JSON Schemas, and values against them. The calls of one instance run one at a time, which bounds their memory.
-/// Thread-safe.
-/// </summary>
+/// <summary>The calls of one instance run one at a time, which bounds their memory. Thread-safe.</summary>
 internal sealed class SchemaGuard(ISchemaEvaluator evaluator)
 {
     private const string TooCostlyMessage =

@@ -5,9 +5,6 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>
-/// What the release controller does next: nothing, store the health verdict, advance the release past its current ring, or abort it.
-/// </summary>
 internal enum BakeAction
 {
     None,
@@ -29,16 +26,13 @@ internal sealed record BakeTimer(
     // to every site.
     private static readonly TimeSpan DetailCommitInterval = TimeSpan.FromSeconds(5);
 
-    /// <summary>
-    /// Describes the most serious evidence against a release, for the release log. Returns an empty string if there is none.
-    /// </summary>
+    /// <summary>Describes the most serious evidence against a release. Empty if there is none.</summary>
     public static string ReasonOf(Judgement? judgement) => judgement?.Evidence
         .Where(static item => item.Verdict != ReleaseVerdict.Pass || item.IsPending)
         .OrderBy(static item => item.Verdict != ReleaseVerdict.Fail).ThenBy(static item => item.IsPending)
         .Select(static item => $"ring '{item.Ring}'{(item.Verdict == ReleaseVerdict.Fail ? " failed" : "")}: {item.Detail}")
         .FirstOrDefault() ?? "";
 
-    /// <summary>Updates the bake timer with the latest health assessment, and chooses the release controller's next step.</summary>
     /// <param name="previous">The result of the previous call, or null on the first call.</param>
     /// <param name="wallClock">The wall-clock time. Used for display, not to measure the bake time.</param>
     public static BakeTimer Next(
@@ -75,7 +69,6 @@ internal sealed record BakeTimer(
             judgement, assessment.StoredEvidence, step, previous.VerdictChangedAt, step == BakeAction.None ? previous.RecordedAt : now);
     }
 
-    /// <summary>Records the health verdict, and then advances or aborts the release if <c>Step</c> says so.</summary>
     /// <param name="next">The release state to update. It must be based on the state from which the verdict was computed.</param>
     public void ApplyTo(ReleaseStateMachine next)
     {

@@ -9,10 +9,7 @@ internal sealed class CheckFailureStreaks
     private readonly Dictionary<(string Ring, int Check), long> _failureCounts = [];
     private long _releaseId;
 
-    /// <summary>
-    /// Updates a health check's count of consecutive failures, and returns the result as evidence. A failure within the plan's limit is
-    /// returned as pending: the bake timer keeps running, but the release cannot advance.
-    /// </summary>
+    /// <summary>A failure within the plan's limit is pending: the bake timer keeps running, but the release cannot advance.</summary>
     /// <param name="checkIndex">The index of the check in the release plan.</param>
     public DatedEvidence Record(Decision decision, int checkIndex, Evidence result, TimeSpan now)
     {

@@ -7,9 +7,7 @@ using static System.FormattableString;
 namespace Regatta.Server.Releases.Judging;
 
 /// <summary>The verdict derived from the response to an HTTP or Prometheus health check. No side effects.</summary>
-/// <param name="Remedy">
-/// Advice for fixing a check that is misconfigured or unreachable. Null if the check works, whatever its verdict.
-/// </param>
+/// <param name="Remedy">How to fix a misconfigured or unreachable check. Null if it works, whatever its verdict.</param>
 internal sealed record ExternalCheckResult(ReleaseVerdict Verdict, string Detail, string? Remedy = null)
 {
     private const int MaxDetailLength = 200;

@@ -21,10 +21,7 @@ internal sealed class ExternalCheckRunner(HttpClient http, TimeProvider time)
     // A plan can run 300 checks at once, so only a few may hold a large body.
     private SemaphoreSlim LargeBodySlots { get; } = new(2);
 
-    /// <summary>
-    /// Runs each of the release plan's health checks for every ring, to verify that the check itself works. An unhealthy or empty result is
-    /// not an error.
-    /// </summary>
+    /// <summary>Runs each check for every ring. An unhealthy or empty result is not an error.</summary>
     /// <exception cref="ServerException">A check cannot be reached, or its answer cannot be used.</exception>
     public async Task ThrowIfUnusableAsync(string table, ReleasePlan plan, long release, CancellationToken cancellationToken)
     {

@@ -58,10 +58,7 @@ internal sealed class ReleaseEvaluator(SiteHealthQueries reports, SitePlacements
         return wallClock > earliest ? wallClock : earliest;
     }
 
-    /// <summary>
-    /// Whether it is time to run the checks. They run as soon as the release or ring changes. After that, the interval is a tenth of the
-    /// bake time or 10 seconds, whichever is shorter.
-    /// </summary>
+    /// <summary>Checks run when the release or ring changes, then every tenth of the bake time, at least every 10 seconds.</summary>
     private bool AreChecksDue(Decision decision, TimeSpan now)
     {
         ulong intervalMs = Math.Min(decision.Plan.Rings.First(ring => ring.Name == decision.Ring).BakeMs / 10, MaxCheckIntervalMs);

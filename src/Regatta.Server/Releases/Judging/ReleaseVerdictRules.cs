@@ -4,14 +4,12 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>One observation about a release's health, and the time at which it was made.</summary>
 /// <param name="ObservedAt">
 /// The monotonic time of the observation, or a lower bound for it. <see cref="ReleaseVerdictRules.NotObserved"/> if the result is still
 /// pending and could turn out to be a failure.
 /// </param>
 internal sealed record DatedEvidence(Evidence Evidence, TimeSpan ObservedAt);
 
-/// <summary>A verdict on the health of the release in progress.</summary>
 /// <param name="OldestEvidenceAt">The time of the oldest observation on which the verdict is based.</param>
 /// <param name="StoredEvidence">The part of the evidence to store in the table's release state.</param>
 /// <param name="IsHeld">

@@ -8,11 +8,7 @@ using Kind = Regatta.Protocol.V1Ext.Evidence.Types.Kind;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>Evaluates the reports from one ring's sites, and produces evidence of whether the release in progress is healthy.</summary>
-/// <param name="stored">
-/// The evidence stored with the release so far. This class updates it in place, recording which applications rejected the release and how
-/// many clients read the changed keys.
-/// </param>
+/// <param name="stored">The evidence stored with the release so far. This class updates it in place.</param>
 internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, SiteReport[] sites, KeptEvidence stored, TimeSpan now)
 {
     private const uint DefaultMinSitesPercent = 90;
@@ -67,10 +63,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
     /// </summary>
     public IEnumerable<DatedEvidence> EvaluateInterrupted() => [EvaluateRejections(ifRejected: Fail, ifDenied: Unknown)];
 
-    /// <summary>
-    /// Returns the health evidence for a rollback. Only rejections count, and only from applications that had accepted the table's content
-    /// before the rollback.
-    /// </summary>
+    /// <summary>Only rejections count, and only from applications that had accepted the table's content before the rollback.</summary>
     public IEnumerable<DatedEvidence> EvaluateRollback() => [EvaluateRejections(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 
     /// <summary>Whether a site stopped reporting before the release could have affected it.</summary>
@@ -106,10 +99,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
         static string FormatList(string title, string[] names) => names.Length > 0 ? $"; {title}: {ShortText.FormatList(names)}" : "";
     }
 
-    /// <summary>
-    /// Returns a verdict based on how many applications have rejected the release. A rejection still counts after the application's site
-    /// has stopped reporting.
-    /// </summary>
+    /// <summary>A rejection still counts after the application's site has stopped reporting.</summary>
     private DatedEvidence EvaluateRejections(ReleaseVerdict ifRejected, ReleaseVerdict ifDenied)
     {
         IEnumerable<KeptRejection> reported = sites.SelectMany(
@@ -188,10 +178,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
             : NewEvidence(Kind.Readers, Pass, $"{reporting.Values.Sum(static readers => readers.Present)} reading changed keys");
     }
 
-    /// <summary>
-    /// Checks the share of lost readers (clients that read a key changed by the release) against the release plan's limit. Returns null if
-    /// it is within the limit, or else a text such as "3 of 10 readers of a changed key".
-    /// </summary>
+    /// <summary>Null if the share of lost readers is within the plan's limit.</summary>
     private string? DescribeExcessReaderLoss(long count, long total) =>
         count * 100 > total * (_thresholds.HasMaxLostWatchersPercent ? _thresholds.MaxLostWatchersPercent : DefaultMaxLostReadersPercent)
             ? $"{count} of {total} readers of a changed key"
@@ -216,9 +203,7 @@ internal sealed class RingHealthEvaluator(Decision decision, RingTarget ring, Si
     private TableFeedback SumFeedback(IEnumerable<SiteReport> reports) =>
         ReleaseFeedbackMerger.Sum([.. reports.SelectMany(ReleaseFeedback)]);
 
-    /// <summary>
-    /// Creates the result of a check that is still undecided. The bake timer keeps running, but the release cannot leave the ring yet.
-    /// </summary>
+    /// <summary>The bake timer keeps running, but the release cannot leave the ring yet.</summary>
     private DatedEvidence PendingEvidence(Kind kind, string detail) =>
         NewEvidence(kind, Pass, detail) with { ObservedAt = ReleaseVerdictRules.NotObserved };
 

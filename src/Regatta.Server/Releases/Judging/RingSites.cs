@@ -29,10 +29,7 @@ internal static class RingSites
             Sites = { GetReports(decision.Plan, ring.Name, reports, hasTable).Select(site => Describe(site, decision, ring)) },
         };
 
-    /// <summary>
-    /// Whether the site has received the release assigned to its ring. Every node in the report must be serving that release from the
-    /// ring's copy of the table.
-    /// </summary>
+    /// <summary>Every node in the report must be serving the ring's release from the ring table.</summary>
     public static bool HasRelease(SiteReport site, string table, RingTarget ring) =>
         GetServedReleases(site, table) is { Length: > 0 } served
         && served.All(release => release.Release == ring.Release && release.Source == StagedTableNames.RingOf(table, ring.Name));

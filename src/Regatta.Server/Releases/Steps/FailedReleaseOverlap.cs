@@ -6,18 +6,11 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 
-/// <summary>
-/// The result of comparing a new release with earlier releases that failed, that is, were aborted or rolled back. Its messages can quote
-/// values from the table.
-/// </summary>
+/// <summary>What a new release shares with aborted or rolled back ones. Its messages can quote values from the table.</summary>
 /// <param name="Keys">The keys that would get the same value as in a failed release.</param>
 /// <param name="ReadRangesAtFailure">The key ranges that clients in the first ring were reading when those failed releases started.</param>
-/// <param name="OverlapMessage">
-/// A message about the latest failed release that shares a change with the new one, or null if there is none.
-/// </param>
-/// <param name="RepeatMessage">
-/// A message about the latest failed release that the new one repeats in full, or null if there is none.
-/// </param>
+/// <param name="OverlapMessage">Describes the latest failed release that shares a change with the new one, if any.</param>
+/// <param name="RepeatMessage">Describes the latest failed release that the new one repeats in full, if any.</param>
 internal sealed record FailedReleaseOverlap(
     IReadOnlySet<ByteString> Keys, IReadOnlyList<ReadRange> ReadRangesAtFailure, string? OverlapMessage, string? RepeatMessage)
 {

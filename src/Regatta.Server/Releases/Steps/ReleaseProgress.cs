@@ -5,9 +5,7 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>How far a table's release has come, and whether it needs attention.</summary>
-/// <param name="LaggingRing">
-/// A ring whose copy of the table is missing or has not applied the latest release step. Null if all rings are up to date.
-/// </param>
+/// <param name="LaggingRing">A ring whose table is missing or has not applied the latest release step, if any.</param>
 internal sealed record ReleaseProgress(Decision Decision, string? LaggingRing, DateTimeOffset Now)
 {
     private static readonly TimeSpan RingUpdateTimeout = TimeSpan.FromMinutes(10);

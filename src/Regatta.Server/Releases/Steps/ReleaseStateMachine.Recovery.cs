@@ -5,14 +5,11 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 
 namespace Regatta.Server.Releases.Steps;
 
-// Recovers the release state after a forced promotion. Each ring has its own copy of the staged table, called a ring table. Tables
-// replicate independently, so a ring table might contain a release that the staged table lost in the promotion.
+// Recovers the release state after a forced promotion. Tables replicate independently, so a ring table might contain a release that the
+// staged table lost in the promotion.
 internal sealed partial class ReleaseStateMachine
 {
-    /// <summary>
-    /// Whether a restore or a promotion might have left the release state out of date. If so, call <see cref="Recover"/> before any other
-    /// step.
-    /// </summary>
+    /// <summary>If true, as after a restore or a promotion, call <see cref="Recover"/> before any other step.</summary>
     public bool NeedsRecovery => Decision.NeedsRecovery(Table.HistoryBreakRevision, Table.Epoch);
 
     /// <summary>
@@ -45,7 +42,7 @@ internal sealed partial class ReleaseStateMachine
                 PutHotfix(fix);
         }
 
-        // If any hotfixes were recovered, return so that the caller commits them first. Adopt, below, rebuilds a lost release from the
+        // If any hotfixes were recovered, return so that the caller commits them first. RecoverRingRelease rebuilds a lost release from the
         // differences between a ring table and the staged table, and those differences must not include hotfixes.
         if (_pendingWrites.Count > 0)
             return;
@@ -64,10 +61,7 @@ internal sealed partial class ReleaseStateMachine
         }
     }
 
-    /// <summary>
-    /// Returns the id of the release that a ring should serve after recovery. If the ring's current release is unfinished, the ring keeps
-    /// it. Otherwise the ring gets the last completed release.
-    /// </summary>
+    /// <summary>A ring keeps its current release if that is unfinished. Otherwise it gets the last completed release.</summary>
     /// <remarks>
     /// If the staged table has no record of the unfinished release, this method recreates it from the differences between the ring table
     /// and the staged table.

@@ -9,8 +9,8 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// The state machine of releases. Applies a step to a staged table's release state (its decision), and builds the compare-and-swap command
-/// that commits the result. It neither reads a clock nor proposes commands, so simulations can run the same code. Not thread-safe.
+/// Applies a step to a staged table's release state (its decision), and builds the compare-and-swap command that commits the result. It
+/// neither reads a clock nor proposes commands, so simulations can run the same code. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// Invariant: the staged table contains the stable release with all hotfixes applied. A step that is not allowed in the current phase
@@ -75,9 +75,7 @@ internal sealed partial class ReleaseStateMachine
     /// <summary>Starts a release. Refuses to repeat a failed release unless the user insists.</summary>
     /// <param name="source">The release to start. This method fills in its id, author, message and start time.</param>
     /// <param name="changes">The release's changes relative to <see cref="Table"/>, in key order.</param>
-    /// <param name="baseline">
-    /// The baseline for judging the release's health: which sites have already stopped reporting, and which keys clients are reading.
-    /// </param>
+    /// <param name="baseline">Which sites have already stopped reporting, and which keys clients are reading.</param>
     public void Start(Release source, IReadOnlyList<ValueChange> changes, KeptEvidence baseline)
     {
         RequireIdle();
@@ -97,7 +95,6 @@ internal sealed partial class ReleaseStateMachine
 
     public void Abort() => Abort(_actor.Message);
 
-    /// <summary>Applies a hotfix, which changes keys in all rings without going through a release.</summary>
     /// <param name="draftRevision">The revision at which the same change was written to the draft.</param>
     public void ApplyHotfix(IEnumerable<Hotfix> keys, long draftRevision)
     {
@@ -106,9 +103,7 @@ internal sealed partial class ReleaseStateMachine
         AppendEvent(EventKind.Hotfixed);
     }
 
-    /// <summary>
-    /// Lifts the hotfixes on the given keys, so that later releases can change those keys again. The keys keep their current values.
-    /// </summary>
+    /// <summary>The keys keep their current values, but later releases can change them again.</summary>
     public void LiftHotfixes(IEnumerable<ByteString> keys)
     {
         Hotfix?[] hotfixes = [.. keys.Select(key => Decision.Hotfixes.FirstOrDefault(fix => fix.Key == key))];
@@ -123,7 +118,7 @@ internal sealed partial class ReleaseStateMachine
         AppendEvent(EventKind.Lifted);
     }
 
-    /// <summary>Throws if the keys would exceed the size limit for hotfixes. Call this before writing a hotfix to the draft.</summary>
+    /// <summary>Call this before writing a hotfix to the draft.</summary>
     public void ThrowIfHotfixesTooLarge(IEnumerable<Hotfix> keys)
     {
         long total = keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize());
@@ -248,8 +243,8 @@ internal sealed partial class ReleaseStateMachine
         long oldest = Decision.CompletedReleases().TakeLast(MaxCompletedReleases).First().Id;
         Release[] oldAborted = [.. Decision.Releases.Where(static release => release.State == State.Aborted).SkipLast(MaxAbortedReleases)];
         RemoveReleases(release => release.Id < oldest || oldAborted.Contains(release));
-        // Forget a hotfix once it has been lifted (it no longer overrides releases) and is older than every release that we keep. Those
-        // releases were all made after the hotfix, so rolling back to one of them cannot undo it.
+        // Forget a hotfix once it has been lifted and is older than every release that we keep. Those releases were all made after the
+        // hotfix, so rolling back to one of them cannot undo it.
         RemoveAll(Decision.Hotfixes, fix => fix.IsLifted && fix.Id < oldest);
     }
 

@@ -2,7 +2,6 @@ using Regatta.Core;
 
 namespace Regatta.Server.Releases.Steps;
 
-/// <summary>Records who performs a release step, such as a start or an abort, and when and why.</summary>
 /// <param name="Name">The caller's name, or null if the step is automatic.</param>
 internal sealed record ReleaseStepAuthor(string? Name, string Message, DateTimeOffset Time)
 {

@@ -6,10 +6,7 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 
-/// <summary>
-/// Builds the commands that update a ring table, which is one ring's copy of a staged table, to match the release state (<c>Decision</c>).
-/// Any node can safely propose these commands at any time, even if they were built from outdated state. No side effects.
-/// </summary>
+/// <summary>Any node can safely propose these commands at any time, even if built from outdated state. No side effects.</summary>
 internal static class RingCommands
 {
     /// <summary>
@@ -19,7 +16,6 @@ internal static class RingCommands
     public static bool IsUpToDate(RingState ring, Decision decision, RingTarget target) => ring.Mark >= decision.Mark
         || (ring.Release.Id == target.Release && ring.Aborted.Equals(decision.Aborted) && ring.Hotfixes.Equals(decision.Hotfixes));
 
-    /// <summary>Builds the command that updates a ring's copy of a staged table to match the release state.</summary>
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     /// <returns>Null if the copy is already up to date, or if a promotion or a recovery has to finish first.</returns>
     public static ReleaseCommand? Update(StagedView table, Decision decision, RingTarget target, StagedView ring, DateTimeOffset now)
@@ -44,10 +40,7 @@ internal static class RingCommands
         };
     }
 
-    /// <summary>
-    /// Builds the command that turns a new copy of the staged table into a ring table. The ring starts with the stable release, which is
-    /// the latest one that passed all rings.
-    /// </summary>
+    /// <summary>Turns a new copy of the staged table into a ring table, which starts with the stable release.</summary>
     public static ReleaseCommand InitializeRing(StagedView copy, int slot)
     {
         Decision decision = copy.ReadDecision()!;
@@ -59,9 +52,7 @@ internal static class RingCommands
             staging.NextRevision(copy.KeyView.Revision), staging, [StagedView.ToStateRecord(state), .. DeleteChanges(decision)]);
     }
 
-    /// <summary>
-    /// Builds the command that turns a staged table into an ordinary one. Also works on a copy of a staged table or ring table.
-    /// </summary>
+    /// <summary>Also works on a copy of a staged table or ring table.</summary>
     public static ReleaseCommand Unstage(StagedView table) => table.CreateCommand(
         table.Staging.NextRevision(table.KeyView.Revision), default,
         [StagedView.ToStateRecord(null), .. DeleteChanges(table.ReadDecision())]);
@@ -115,9 +106,7 @@ internal static class RingCommands
             .SelectMany(release => table.ReadChanges(release.Id));
     }
 
-    /// <summary>
-    /// Returns the author and message that <c>regatta kv history</c> shows when a release, a hotfix or an abort changes a ring's keys.
-    /// </summary>
+    /// <summary>Returns the author and message that <c>regatta kv history</c> shows for a change of a ring's keys.</summary>
     private static ReleaseStepAuthor GetActor(Decision decision, RingTarget target, RingState current, DateTimeOffset now)
     {
         if (current.Release.Id < target.Release && decision.FindRelease(target.Release) is { } release)

@@ -4,15 +4,13 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Tracks which release events still have to be sent to a table's webhook. The table's log of release events serves as the queue, so a
-/// change to a release and its notification are committed together. An event that is trimmed from the log before delivery counts as
-/// dropped. Performs no I/O.
+/// The table's log of release events serves as the queue, so a change to a release and its notification are committed together. An event
+/// that is trimmed from the log before delivery counts as dropped. Performs no I/O.
 /// </summary>
 internal static class WebhookQueue
 {
     /// <summary>
-    /// Appends an event to the release log, which also queues it for the table's webhook. A newly added webhook starts with this event and
-    /// gets no earlier ones. A reconfigured webhook keeps its undelivered events.
+    /// A newly added webhook starts with this event and gets no earlier ones. A reconfigured webhook keeps its undelivered events.
     /// </summary>
     public static void Append(Decision decision, ReleaseEvent entry)
     {

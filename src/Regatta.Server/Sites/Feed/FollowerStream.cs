@@ -21,7 +21,6 @@ internal sealed class FollowerStream(
     /// </summary>
     private const int MaxExtraSubscriptions = 64;
 
-    /// <summary>Updates of several tables are batched into one message until it reaches this size.</summary>
     private const int TargetMessageBytes = 64 << 10;
 
     private readonly Action _reauthorize = access.AuthorizeStream(call);
@@ -87,7 +86,7 @@ internal sealed class FollowerStream(
             Remove(id);
     }
 
-    /// <summary>Schedules the answer to a probe (a request for watermarks), replacing any earlier probe that is still unanswered.</summary>
+    /// <summary>Replaces any earlier probe that is still unanswered.</summary>
     public void SetPendingProbe(ReceivedWatermarkProbe probe)
     {
         Volatile.Write(ref _pendingWatermarkProbe, probe);
@@ -101,9 +100,7 @@ internal sealed class FollowerStream(
         return CanSend ? ValueTask.FromResult(true) : _wakeups.Reader.ReadAsync(cancellationToken);
     }
 
-    /// <summary>
-    /// Builds the reply to the follower's pending request for freshness watermarks. Returns null if no request is pending.
-    /// </summary>
+    /// <summary>Returns null if no probe is pending.</summary>
     /// <exception cref="ServerException">The follower site has lost the right to follow.</exception>
     public Watermarks? NextWatermarks()
     {

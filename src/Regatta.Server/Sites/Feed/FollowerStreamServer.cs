@@ -14,9 +14,7 @@ internal sealed class FollowerStreamServer(
     Authorizer access, AccessPolicyCache rules, ReplicationSource tableFeeds, SharedFeedRegistry feeds, WatermarkRoundCache rounds,
     ReadFreshnessGate freshness, ServerOptions options, TimeProvider time) : IDisposable
 {
-    /// <summary>
-    /// The time between heartbeats. Must stay well below 2.5 seconds, after which a follower treats a silent stream as stalled.
-    /// </summary>
+    /// <summary>Must stay well below 2.5 seconds, after which a follower treats a silent stream as stalled.</summary>
     private static readonly TimeSpan HeartbeatInterval = TimeSpan.FromSeconds(1);
 
     private readonly StreamStartLimiter _admission = new(time);

@@ -10,7 +10,6 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Feed;
 
-/// <summary>Reads the requests of <c>Log.Replicate</c> and <c>Log.Follow</c>, and writes their responses.</summary>
 internal static class ReplicationFeedMessages
 {
     private static readonly ServerError IndexMustBePositive = ServerError.Invalid(
@@ -22,7 +21,6 @@ internal static class ReplicationFeedMessages
     private static readonly ServerError InvalidChainHash =
         ServerError.Invalid($"invalid chain_hash: must be empty or {ChainHash.Bytes} bytes");
 
-    /// <summary>Returns the position in the table's history from which a follower site asks to replicate.</summary>
     /// <exception cref="ServerException">The request is invalid.</exception>
     public static FeedPosition ReadPosition(ReplicateRequest request)
     {

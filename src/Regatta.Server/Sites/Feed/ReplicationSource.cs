@@ -44,7 +44,6 @@ internal sealed class ReplicationSource(
     /// </summary>
     public static bool HoldsCredentials(ByteString name) => name == CatalogueName;
 
-    /// <summary>Streams a table's changes, starting at the given position.</summary>
     /// <param name="follows">Whether to wait for new changes after catching up, instead of ending the stream.</param>
     /// <param name="isForPromotion">Whether the calling site is catching up in preparation for its forced promotion.</param>
     public async IAsyncEnumerable<PulledItem> StreamChangesAsync(
@@ -140,7 +139,7 @@ internal sealed class ReplicationSource(
         await SendAsync(table, isBackup: false, reauthorize, send, cancellationToken);
     }
 
-    /// <summary>Sends a backup of a table to a client, in Go Regatta's format. Works at any site.</summary>
+    /// <summary>Uses Go Regatta's format. Works at any site.</summary>
     public async Task SendBackupAsync(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
@@ -152,9 +151,7 @@ internal sealed class ReplicationSource(
         await SendAsync(table, isBackup: true, reauthorize, send, cancellationToken);
     }
 
-    /// <summary>
-    /// Returns the rights that a site needs to replicate the given table. The catalogue requires none, because every site gets it.
-    /// </summary>
+    /// <summary>The catalogue requires no rights, because every site gets it.</summary>
     private static RequiredAccess[] RequiredRights(ByteString name) =>
         name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
 
@@ -190,7 +187,6 @@ internal sealed class ReplicationSource(
         }
     }
 
-    /// <summary>Handles one request from a follower site that is downloading a table's snapshot files.</summary>
     /// <param name="fetchId">The id of the download, which is the same in all its requests.</param>
     public async Task<ReadOnlyMemory<byte>> ServeFilesAsync(
         Call call, ByteString name, Incarnation incarnation, Guid fetchId, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,

@@ -69,7 +69,6 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
         }
     }
 
-    /// <summary>Reads a batch of changes from the given position, encoded for sending to a follower.</summary>
     /// <param name="isFirst">Whether this is the subscription's first read. If so, the position is validated against the table.</param>
     /// <param name="maxBytes">The follower's limit on the batch size. At least one revision is returned, even if it is larger.</param>
     public EncodedChanges Read(FeedPosition position, bool isFirst, long maxBytes, bool acceptsZstd)
@@ -191,10 +190,7 @@ internal sealed partial class SharedTableFeed(ServedTable table, ChangeBatchCach
     [LoggerMessage(LogLevel.Error, "Changelog of table {Table} cannot be read for a follower site. Check the disk")]
     private partial void LogUnreadable(Exception e, string table);
 
-    /// <summary>
-    /// The state of the background task that waits for the table to advance past <see cref="Revision"/>. The task exits if this object is
-    /// no longer the current <c>_revisionWaiter</c>.
-    /// </summary>
+    /// <summary>The waiting task exits if this object is no longer the current <c>_revisionWaiter</c>.</summary>
     private sealed class RevisionWaiter
     {
         public long Revision { get; set; }

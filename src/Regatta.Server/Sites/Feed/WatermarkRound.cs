@@ -10,7 +10,6 @@ namespace Regatta.Server.Sites.Feed;
 /// </summary>
 internal readonly record struct CollectedWatermark(string Table, long Incarnation, long Revision, ChainHash Chain, long TimeUs);
 
-/// <summary>One table's freshness watermark, ready to be sent to followers.</summary>
 /// <param name="ChangedInRound">The number of the collection round in which the watermark last changed.</param>
 internal sealed record WatermarkRow(string Table, TableWatermark Watermark, long ChangedInRound);
 
@@ -50,7 +49,6 @@ internal sealed record WatermarkRound(ByteString HistoryId)
     /// <summary>A copy of each watermark's fields, in table order. Keeping them in one array makes it cheap to check for changes.</summary>
     private (WatermarkValue Content, WatermarkRow Row)[] Contents { get; init; } = [];
 
-    /// <summary>Builds the next round from the tables' latest watermarks.</summary>
     /// <param name="haveTablesChanged">Whether the set of tables that this node can send has changed since this round was built.</param>
     public WatermarkRound Next(List<CollectedWatermark> watermarks, bool haveTablesChanged)
     {

@@ -46,8 +46,6 @@ internal sealed class WatermarkRoundCache(
     public long ToMicroseconds(long timestamp) =>
         (long)Math.Floor((timestamp - _startedAt) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
 
-    /// <summary>Returns the watermarks of all tables, from the cache if it is recent enough.</summary>
-    /// <param name="bypassCache">Whether to bypass the cache.</param>
     /// <exception cref="ServerException">This node is not serving requests.</exception>
     public async ValueTask<WatermarkRound> GetCurrentAsync(bool bypassCache)
     {

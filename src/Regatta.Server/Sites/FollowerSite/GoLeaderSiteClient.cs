@@ -30,7 +30,7 @@ internal sealed class GoLeaderSiteClient(
     {
         (ServedTable localTable, IGoRegattaClient node) = (Find(table, position.Incarnation), sites.GoNode);
         // In Go Regatta, a changed shard id means that the table was recreated. Before reporting that, confirm that the leader site runs Go
-        // Regatta, whose table list has a null History. If it does not run Go Regatta, open the stream anyway: the caller will notice from
+        // Regatta, whose table list has a null HistoryId. If it does not, open the stream anyway: the caller will notice from
         // the responses, and stop replicating the table.
         if (await FindShardMismatchAsync(node, localTable, cancellationToken) is { } mismatch
             && (await ListTablesAsync(cancellationToken)).HistoryId is null)

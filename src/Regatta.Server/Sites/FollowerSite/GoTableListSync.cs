@@ -97,7 +97,6 @@ internal sealed partial class GoTableListSync(
         return RetryDelay;
     }
 
-    /// <summary>Creates, replaces and removes local tables to match the leader site's list.</summary>
     /// <returns>Null on success, otherwise the reason for the failure.</returns>
     private async Task<string?> ReconcileAsync(IReadOnlyList<string> names, CancellationToken cancellationToken)
     {
@@ -164,7 +163,7 @@ internal sealed partial class GoTableListSync(
             LogLeftOut(SanitizeName(name), TableName.Validate(name)!);
     }
 
-    /// <summary>Makes a Go Regatta table's name safe for logs and errors. Such a name can be long and contain any characters.</summary>
+    /// <summary>A Go Regatta table's name can be long and contain any characters, which is unsafe in logs and errors.</summary>
     public static string SanitizeName(string name) =>
         JsonEncodedText.Encode(string.Concat(name.EnumerateRunes().Take(TableName.MaxLength))).ToString();
 

@@ -22,7 +22,7 @@ internal sealed class ReplicationAdmin(
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Returns a table's replication status as this node sees it. Null at the leader site.</summary>
+    /// <summary>The status as this node sees it. Null at the leader site.</summary>
     public Following? Describe(ServedTable table) =>
         leadership.IsLeaderSite ? null : Describe(table.Group, follower.GetStatus(table.Group.GroupId), freshness.Staleness(table));
 
@@ -100,10 +100,7 @@ internal sealed class ReplicationAdmin(
         _ = await AdoptLeaderCopyAsync(table, deadline);
     }
 
-    /// <summary>
-    /// Starts replacing a diverged table with the leader site's copy. This works only on the table's Raft leader, which is the node that
-    /// pulls its changes.
-    /// </summary>
+    /// <summary>Works only on the table's Raft leader, which is the node that pulls its changes.</summary>
     /// <returns>Null if the replacement has started, otherwise the error.</returns>
     public ServerError? AdoptLocally(ServedTable table) => leadership.IsLeaderSite
         ? new ServerError(ErrorKind.FailedPrecondition,

@@ -68,7 +68,6 @@ internal sealed class ReplicationPauseGate(
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(CheckAsync, [leadership.Changed, _checkRequested], time, logger, stopping);
 
-    /// <summary>Decides whether all tables must pause their replication because the catalogue is not being replicated.</summary>
     /// <returns>Null if this node cannot tell yet, or if another node pulls the catalogue.</returns>
     public CatalogueVerdict? GetVerdict() => getStatus() switch
     {
@@ -113,9 +112,7 @@ internal sealed class ReplicationPauseGate(
             _changed.Raise();
     }
 
-    /// <summary>The result of checking whether the catalogue is being replicated.</summary>
     /// <param name="PauseReason">Why the replication of tables must pause, or null if it can continue.</param>
-    /// <param name="StartedAt">The timestamp at which the check started.</param>
     private sealed record CataloguePullCheck(string? PauseReason, long StartedAt)
     {
         public bool AllowsStream(long firstResponseAt) => PauseReason is null && StartedAt >= firstResponseAt;

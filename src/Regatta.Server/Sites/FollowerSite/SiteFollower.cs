@@ -75,9 +75,7 @@ internal sealed class SiteFollower
 
     public bool HasUpstream => _followedEpoch.Value is not null;
 
-    /// <summary>
-    /// Runs replication until cancelled. Start it after the catalogue has applied its Raft log, and before the node serves requests.
-    /// </summary>
+    /// <summary>Start this after the catalogue has applied its Raft log, and before the node serves requests.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
         [
             token => WorkLoop.RunAsync(
@@ -90,7 +88,7 @@ internal sealed class SiteFollower
         ],
         cancellationToken);
 
-    /// <summary>Returns a table's replication status on this node, or null if another node pulls the table.</summary>
+    /// <summary>Null if another node pulls the table.</summary>
     public PullStatus? GetStatus(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.GetStatus(groupId)
         : groupId == CatalogueKeys.CatalogueGroupId ? _goTableListSync.Status
         : _goPuller.GetStatus(groupId);

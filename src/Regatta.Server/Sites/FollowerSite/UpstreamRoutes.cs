@@ -37,7 +37,7 @@ internal sealed class UpstreamRoutes(
     /// </summary>
     public bool MayUseRelays => IsConfigured && !catalogue.FollowsGoRegatta && leadership.LatestEpoch.Site != leadership.SiteId;
 
-    /// <summary>Whether this node still has to choose an upstream. It pulls nothing until then.</summary>
+    /// <summary>The node pulls nothing until it has chosen an upstream.</summary>
     public bool NeedsUpstream => !leadership.Upstream.IsChosen && MayUseRelays;
 
     /// <summary>Configured addresses that have not answered yet.</summary>
@@ -128,7 +128,6 @@ internal sealed class UpstreamRoutes(
             leadership.Apply(new SiteEvent.UpstreamDropped());
     }
 
-    /// <summary>Sets this node's upstream, and redirects its connections there.</summary>
     /// <param name="route">The route to pull from, or null to pull directly from the leader site.</param>
     /// <param name="leaderNode">The node of the leader site to try first, or null for any.</param>
     public void SetUpstream(UpstreamRoute? route, Uri? leaderNode = null)
@@ -162,7 +161,7 @@ internal sealed class UpstreamRoutes(
                 sites.RedirectLeaderSite(leader);
             if (isNew)
                 leadership.ReachabilityCheckRequested.Raise();
-            // The Follow event can make this node stop using its relay, so report it only after RedirectLeaderSite above. Before the
+            // EpochFollowed can make this node stop using its relay, so report it only after RedirectLeaderSite above. Before the
             // redirect, calls to the leader site might still have to go through the relay.
             leadership.Apply(new SiteEvent.EpochFollowed(latest, KnowsLeaderSite: !leader.IsEmpty, MayUseRelays));
             // Without the leader site's addresses, this node can still pull in two cases. Either it uses a relay, or its site is taking

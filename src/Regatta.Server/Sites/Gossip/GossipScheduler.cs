@@ -40,7 +40,7 @@ internal sealed class GossipScheduler(
     private ImmutableArray<Uri> _leaderSiteAddresses = [];
     private ImmutableArray<Uri> _formerLeaderSiteAddresses = [];
 
-    /// <summary>Gossips periodically and keeps this node registered in the catalogue, until cancelled. Call it only once.</summary>
+    /// <summary>Runs until cancelled, and also keeps this node registered in the catalogue. Call it only once.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAllAsync(
         [
             token => WorkLoop.RunAsync(RunRoundAsync, RoundInterval, time, logger, token),

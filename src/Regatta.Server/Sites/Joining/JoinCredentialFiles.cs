@@ -41,7 +41,7 @@ internal sealed class JoinCredentialFiles(string dataDirectory, JoinToken token)
         JoinAuthorities = PathOf("join-ca.crt"),
     };
 
-    /// <summary>The path of the CA file for client certificates. Empty if the leader site has no such CA.</summary>
+    /// <summary>Empty if the leader site has no CA for client certificates.</summary>
     public string ClientCaFile => File.Exists(ClientCaPath) ? ClientCaPath : "";
 
     public IEnumerable<Uri> UpstreamAddresses => File.ReadAllLines(UpstreamPath).Select(static line => new Uri(line));
@@ -61,7 +61,6 @@ internal sealed class JoinCredentialFiles(string dataDirectory, JoinToken token)
 
     public static bool Exist(string dataDirectory) => MirroredFile.Exists(TokenPath(dataDirectory));
 
-    /// <summary>Finds the certificates and other files that this node stored when it joined with a join token.</summary>
     /// <returns>Null if the node has not joined with a token.</returns>
     public static JoinCredentialFiles? Find(string dataDirectory) =>
         Exist(dataDirectory)
@@ -81,7 +80,6 @@ internal sealed class JoinCredentialFiles(string dataDirectory, JoinToken token)
         Write(SiteCertificates.Key, key.ExportPkcs8PrivateKeyPem());
     }
 
-    /// <summary>Builds the request that exchanges the join token for a certificate.</summary>
     /// <exception cref="JoinException">This node's private key file is damaged.</exception>
     public RedeemRequest CreateRequest() => Read(SiteCertificates.Key, pem =>
     {
@@ -90,7 +88,6 @@ internal sealed class JoinCredentialFiles(string dataDirectory, JoinToken token)
         return new RedeemRequest { Secret = token.Secret, PublicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo()) };
     });
 
-    /// <summary>Returns the validity period of the node's certificate.</summary>
     /// <exception cref="JoinException">The certificate file is damaged.</exception>
     public ValidityPeriod ReadValidity() => Read(SiteCertificates.Certificate, Joining.ValidityPeriod.FromPem);
 

@@ -7,8 +7,7 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Formats and parses join tokens. A token starts with a fixed prefix that secret scanners can recognize, followed by its content and a
-/// checksum in base64url.
+/// A token starts with a fixed prefix that secret scanners can recognize, followed by its content and a checksum in base64url.
 /// </summary>
 internal static class JoinTokenText
 {

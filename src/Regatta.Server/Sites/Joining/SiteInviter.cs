@@ -33,7 +33,7 @@ internal sealed class SiteInviter(
 
     public static readonly TimeSpan MaxTokenTtl = TimeSpan.FromDays(1);
 
-    /// <summary>Invites a site's nodes to join the deployment. Works only at the leader site.</summary>
+    /// <summary>Works only at the leader site.</summary>
     /// <returns>One join token for each node listed in the request.</returns>
     public async Task<string[]> InviteAsync(Call call, InviteRequest request)
     {

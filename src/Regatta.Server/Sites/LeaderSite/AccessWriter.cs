@@ -130,9 +130,7 @@ internal sealed partial class AccessWriter(
         }
     }
 
-    /// <summary>
-    /// Reloads the rules after a change. If that fails, the error tells the caller that the change was applied nevertheless.
-    /// </summary>
+    /// <summary>If this fails, the error tells the caller that the change was applied nevertheless.</summary>
     private void ReloadPolicy()
     {
         try

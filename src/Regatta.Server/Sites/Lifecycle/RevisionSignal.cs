@@ -2,10 +2,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Sites.Lifecycle;
 
-/// <summary>
-/// Publishes a revision number, and lets callers wait until it reaches a given value. The revision decreases only if the underlying state
-/// is replaced. Thread-safe.
-/// </summary>
+/// <summary>The revision decreases only if the underlying state is replaced. Thread-safe.</summary>
 internal sealed class RevisionSignal
 {
     private long _revision;
@@ -28,7 +25,6 @@ internal sealed class RevisionSignal
         Changed.Raise();
     }
 
-    /// <summary>Waits until the published revision is at least the given one.</summary>
     /// <exception cref="TableClosedException">The signal was closed before the revision was reached.</exception>
     public async Task WaitAsync(long revision, CancellationToken cancellationToken)
     {

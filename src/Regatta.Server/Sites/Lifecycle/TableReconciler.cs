@@ -55,7 +55,6 @@ internal sealed partial class TableReconciler(
 
     public WakeAllSignal Reconciled => _reconciledRevision.Changed;
 
-    /// <summary>Waits until a reconciliation pass has processed the given catalogue revision or a later one.</summary>
     /// <exception cref="TableClosedException">The node is stopping, so no such pass will happen.</exception>
     public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciledRevision.WaitAsync(revision, cancellationToken);
 
@@ -206,7 +205,6 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    /// <summary>Opens the tables that the catalogue lists but that are not yet running on this node.</summary>
     /// <returns>False if a table was deleted or replaced while it was being opened.</returns>
     private async Task<bool> StartMissingAsync(CatalogueState state, bool skipDivergenceCheck, CancellationToken cancellationToken)
     {

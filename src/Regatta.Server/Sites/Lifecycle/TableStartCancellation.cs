@@ -15,9 +15,7 @@ internal sealed class TableStartCancellation : IAsyncDisposable
     private readonly Task _catalogueWatchTask;
 
     /// <param name="catalogue">The catalogue to watch for deletions until this object is disposed.</param>
-    /// <param name="state">The catalogue state that the reconciler's pass is using.</param>
     /// <param name="missing">The tables of <paramref name="state"/> that are about to be opened.</param>
-    /// <param name="cancellationToken">Cancels the opening of all tables.</param>
     public TableStartCancellation(
         TableCatalogue catalogue, CatalogueState state, ImmutableArray<CatalogueTable> missing, CancellationToken cancellationToken)
     {

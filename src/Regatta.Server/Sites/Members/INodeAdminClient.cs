@@ -44,7 +44,7 @@ internal interface INodeAdminClient
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     Task<long> GetRevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline);
 
-    /// <summary>Makes the given node the table's Raft leader. Can be called on any node.</summary>
+    /// <summary>Can be called on any node.</summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     /// <returns>Null on success, otherwise an error that says what went wrong and what to do.</returns>
     Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline);

@@ -105,7 +105,6 @@ internal sealed class NodeAdminClient(
     public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline) =>
         await table.Group.MoveLeaderAsync(nodeId, deadline) is { } error ? new ServerError(ErrorKind.Unavailable, error) : null;
 
-    /// <summary>Returns the URL at which etcd clients reach a table on the given node.</summary>
     /// <returns>An empty string if the node has no etcd port for the table, or does not answer quickly.</returns>
     private async Task<string> GetEtcdUrlAsync(long nodeId, string table, CancellationToken deadline)
     {

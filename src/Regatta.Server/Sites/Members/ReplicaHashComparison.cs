@@ -30,7 +30,7 @@ internal sealed class ReplicaHashComparison(INodeAdminClient site, TimeProvider 
             await table.Group.ReadBarrierOrThrowAsync(waitDeadline ?? deadline);
             long newest = table.Group.Reader.Revision;
             // If a node was already past the revision that we last asked for, ask for a future one. Aim ahead by the number of revisions
-            // written since that attempt, multiplied by 2^tries.
+            // written since that attempt, multiplied by 2^attempt.
             long margin = isPast ? Math.Max(1, newest - previous) << attempt : 0;
             previous = newest;
             (ReplicaHashes[] nodes, bool timedOut) =

@@ -4,20 +4,16 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Sites.Members;
 
-/// <summary>One node's hashes of a table at one revision, used to compare replicas.</summary>
 /// <param name="ContentHash">The hash of the table's content; null if only the chain hash was requested.</param>
 /// <param name="Chain">The chain hash, which is a running hash of all changes up to the revision.</param>
 /// <param name="Failure">Why the node could not compute the hashes; null on success.</param>
 internal sealed record ReplicaHashes(long NodeId, long Revision, TableHash? ContentHash, ChainHash Chain, ServerError? Failure)
 {
-    /// <summary>
-    /// Whether hashing failed because the node was already past the requested revision. If so, retry with a newer revision.
-    /// </summary>
+    /// <summary>If true, retry with a newer revision.</summary>
     public bool IsPastRevision => Failure?.Kind == ErrorKind.OutOfRange;
 
     public static ReplicaHashes Failed(long nodeId, long revision, ServerError failure) => new(nodeId, revision, null, default, failure);
 
-    /// <summary>Reads a node's hashes from its reply.</summary>
     /// <exception cref="IOException">A hash is malformed.</exception>
     public static ReplicaHashes FromMessage(NodeHash message) => new(
         (long)message.NodeId,

@@ -82,7 +82,6 @@ internal sealed class GoTableComparison(GoLeaderSiteClient leader, TimeProvider 
         private readonly Dictionary<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>?> _writtenValues = new(KeyComparer.Instance);
         private readonly List<KeyRange> _deletedRanges = [];
 
-        /// <summary>Records a command's puts and deletes on top of the earlier changes.</summary>
         /// <param name="command">
         /// A command from the changelog. The changelog stores only the writes that a transaction made, so there are no conditions to
         /// evaluate.

@@ -38,15 +38,12 @@ internal sealed partial class PromotionCatchUp(
     // The promotion fails if the site that we are copying from stays unreachable for this long.
     private static readonly TimeSpan UnreachableTimeout = TimeSpan.FromSeconds(10);
 
-    /// <summary>The refusal of a node that cannot commit entries. The rest of its site may be healthy.</summary>
+    /// <summary>The rest of this node's site may be healthy.</summary>
     public static ServerError NoQuorumError { get; } = ServerError.Precondition(
         $"{NotPromotedMessage}, because this node could not reach a majority of the site's nodes in time, or its disk has stalled. "
         + "Use another node, and see `regatta status`. If no node reaches a majority, start the missing nodes or promote another site");
 
-    /// <summary>
-    /// Runs a read barrier, and throws if the group has no quorum. A site that is promoted without a quorum could believe that it leads,
-    /// yet be unable to commit writes.
-    /// </summary>
+    /// <summary>A site that is promoted without a quorum could believe that it leads, yet be unable to commit writes.</summary>
     public static async Task ThrowIfNoQuorumAsync(ITableGroup group, CallDeadline deadline)
     {
         if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)

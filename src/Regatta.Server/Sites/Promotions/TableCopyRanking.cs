@@ -6,7 +6,6 @@ using SiteEpoch = Regatta.Core.SiteEpoch;
 
 namespace Regatta.Server.Sites.Promotions;
 
-/// <summary>Describes one node's copy of a table or of the catalogue.</summary>
 /// <param name="Node">The node that holds the copy, or null for this node.</param>
 internal sealed record TableCopyInfo(InventoryResult? Node, InventoryTable State)
 {
@@ -28,7 +27,7 @@ internal sealed class TableCopyRanking(InventoryResponse local, IReadOnlyList<In
             source.Response.Tables.Prepend(source.Response.Catalogue).Select(state => new TableCopyInfo(source.Node, state)))
         .ToLookup(static copy => copy.State.Incarnation);
 
-    /// <summary>Returns the newest copy of a table. In a tie, this node's copy wins.</summary>
+    /// <summary>In a tie, this node's copy wins.</summary>
     public TableCopyInfo Newest(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
 
     public TableCopyInfo? NewestRemote(long incarnation) => _byIncarnation[(ulong)incarnation]

@@ -11,7 +11,6 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Promotions;
 
-/// <summary>The result of asking a node of another site which revisions it has.</summary>
 /// <param name="Site">The name of its site, for the operator.</param>
 /// <param name="Response">The node's answer. Null if it did not answer, or if its site is skipped or not trusted.</param>
 /// <param name="Error">Why there is no answer.</param>

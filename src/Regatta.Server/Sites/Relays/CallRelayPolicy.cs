@@ -15,7 +15,6 @@ internal sealed class CallRelayPolicy(
 {
     private const int MaxHops = 8;
 
-    /// <summary>Decides whether to forward another site's call toward the leader site.</summary>
     /// <param name="hopCount">The number of relays that have already forwarded the call.</param>
     /// <param name="isClientCall">Whether the calling site acts on behalf of a client.</param>
     /// <returns>True if this node should forward the call, false if it should answer the call itself.</returns>

@@ -27,9 +27,7 @@ internal sealed partial class UpstreamSelector(
 
     private TimeSpan Now => time.GetElapsedTime(_startedAt);
 
-    /// <summary>
-    /// Keeps choosing the best upstream until cancelled. Returns at once if no upstream is configured. Call it only once.
-    /// </summary>
+    /// <summary>Returns at once if no upstream is configured. Call it only once.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         if (!routes.IsConfigured)

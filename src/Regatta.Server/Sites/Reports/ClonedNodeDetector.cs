@@ -9,8 +9,8 @@ namespace Regatta.Server.Sites.Reports;
 /// <see cref="HealthReportCache.Uptime"/>. Thread-safe.
 /// </summary>
 /// <remarks>
-/// For each process, <c>start &lt;= FirstSeenAt</c> and <c>Alive &lt;= end</c>. Two processes overlap if each was alive after the other was
-/// first heard. That never holds for a restart, in whatever order its reports arrive.
+/// For each process, <c>start &lt;= FirstSeenAt</c> and <c>LastAliveAt &lt;= end</c>. Two processes overlap if each was alive after the
+/// other was first heard. That never holds for a restart, in whatever order its reports arrive.
 /// </remarks>
 internal sealed class ClonedNodeDetector
 {

@@ -15,7 +15,6 @@ internal static class HealthDiagnosis
 
     public static bool IsSilent(SiteReport site) => !site.HasAgeMs || site.AgeMs > SilenceTimeoutMs;
 
-    /// <summary>Returns the overall health verdict, and each site with its current findings.</summary>
     /// <param name="local">An up-to-date health report for this site.</param>
     /// <param name="patterns">Name patterns that select which other sites to include. See <see cref="SitePatterns"/>.</param>
     /// <param name="isPartial">True if the list of sites could not be fetched from the leader site.</param>
@@ -90,7 +89,6 @@ internal static class HealthDiagnosis
         _ => Verdict.Unknown,
     };
 
-    /// <summary>Returns a finding that explains why no recent report has arrived from a site.</summary>
     /// <param name="localProblem">A problem on our side that keeps the site's reports from arriving, or null if there is none.</param>
     private static HealthFinding ExplainSilence(
         SiteReport site, SiteReport? silentRelay, string? localProblem, TimeSpan uptime, TimeSpan? sincePromotion)

@@ -3,7 +3,6 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Sites.Reports;
 
-/// <summary>Creates and orders the findings of health checks.</summary>
 internal static class HealthFindings
 {
     private const int MaxPerKind = 10;
@@ -13,9 +12,7 @@ internal static class HealthFindings
 
     public static IEnumerable<HealthFinding> Of(Kind kind, IEnumerable<string> messages) => messages.Select(message => Of(kind, message));
 
-    /// <summary>
-    /// Orders findings by urgency. Keeps only a few of each kind, so that a thousand damaged tables cannot hide a certificate problem.
-    /// </summary>
+    /// <summary>Keeps only a few of each kind, so that a thousand damaged tables cannot hide a certificate problem.</summary>
     public static IEnumerable<HealthFinding> OrderByUrgency(IEnumerable<HealthFinding> findings) =>
         findings.GroupBy(static finding => finding.Kind).OrderBy(static kind => kind.Key).SelectMany(static kind => kind.Take(MaxPerKind));
 }

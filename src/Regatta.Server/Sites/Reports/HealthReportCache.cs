@@ -6,7 +6,7 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Sites.Reports;
 
-/// <summary>A site's health report and the time at which it was made. The report is shared, so do not modify it.</summary>
+/// <summary>The report is shared, so do not modify it.</summary>
 /// <param name="CreatedAt">
 /// A lower bound on the time at which the report was made, on the clock of <see cref="HealthReportCache.Uptime"/>.
 /// </param>

@@ -13,9 +13,7 @@ namespace Regatta.Server.Sites.Reports;
 internal sealed class HealthReportSender(
     HealthReportCache latest, Func<ReportBatch, CancellationToken, Task<ReportReceipt>> send, TimeProvider time)
 {
-    /// <summary>
-    /// The timeout of one call to the upstream. The call reuses the replication connection, so it needs only one round trip.
-    /// </summary>
+    /// <summary>The call reuses the replication connection, so it needs only one round trip.</summary>
     public static readonly TimeSpan SendTimeout = TimeSpan.FromSeconds(3);
 
     private const int BatchBytes = 128 << 10;

@@ -25,7 +25,7 @@ internal sealed class PeerReportSync(
 
     private long _roundCount;
 
-    /// <summary>Periodically fetches reports from the other nodes of this site, until cancelled. Call it only once.</summary>
+    /// <summary>Runs until cancelled. Call it only once.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PollAsync, PollInterval, time, logger, stopping);
 
     /// <summary>Fetches all reports that the other nodes have. Takes at most half a second.</summary>

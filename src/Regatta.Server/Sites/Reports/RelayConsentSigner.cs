@@ -21,10 +21,7 @@ internal sealed class RelayConsentSigner(
 {
     private volatile SignedConsent? _cachedConsent;
 
-    /// <summary>
-    /// Returns a signed list of the relays that are allowed to forward this site's health report. Returns null if the site uses no relay or
-    /// has no certificate.
-    /// </summary>
+    /// <summary>Returns null if the site uses no relay or has no certificate.</summary>
     public RelayConsent? Sign()
     {
         if (leadership.Upstream.Relay is not { } relay || certificates.Current is not { Certificate: not null } current)
@@ -69,9 +66,7 @@ internal sealed class RelayConsentSigner(
         bool IsAuthor(Caller site) => placements.MayActFor(site, CommandMessages.Id(report.Id), [report.Name, stored?.Name ?? report.Name]);
     }
 
-    /// <summary>
-    /// Returns the bytes to sign. The fixed first line ensures that they cannot be confused with anything else that the key signs.
-    /// </summary>
+    /// <summary>The fixed first line ensures that these bytes cannot be confused with anything else that the key signs.</summary>
     private static byte[] ConsentPayload(ByteString site, string name, IEnumerable<string> relays) => Encoding.UTF8.GetBytes(
         string.Join('\n', ["regatta relay consent 1", site.ToBase64(), .. relays.Prepend(name).Select(Uri.EscapeDataString)]));
 

@@ -47,10 +47,7 @@ internal static class ReportDeltas
         return full.CalculateSize();
     }
 
-    /// <summary>
-    /// Whether the next report can be sent as a short update to the last one. It can if they differ only in age, staleness, backup age and
-    /// lag.
-    /// </summary>
+    /// <summary>True if the reports differ only in age, staleness, backup age and lag.</summary>
     public static bool CanSendAsDelta(SiteReport last, SiteReport next) => ApplyRenewal(last, RenewalOf(next, TimeSpan.Zero)).Equals(next);
 
     public static SiteReport ApplyRenewal(SiteReport report, ReportRenewal renewal)

@@ -18,9 +18,6 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
 {
     private const string RollbackHint = "the leader site was probably restored from an older backup";
 
-    /// <summary>
-    /// Refuses a forwarded write if the follower site's copy of the table is ahead of this site's, or has a different history.
-    /// </summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
     public async Task ThrowIfDivergedAsync(ByteString name, FollowerPosition follower, CallDeadline deadline)
     {

@@ -76,6 +76,5 @@ internal interface ILeaderSiteForwarder
 
     Task DeleteTableAsync(ForwardedCall call, CallDeadline deadline);
 
-    /// <summary>Forwards a call of the Releases service to the same method at the leader site.</summary>
     Task<IMessage> ForwardReleaseCallAsync(ForwardedCall call, IMessage request, CallDeadline deadline);
 }

@@ -25,10 +25,7 @@ internal sealed class LeaderSiteRouter(
     public bool MustForward(Call call) =>
         !leadership.IsLeaderSite && (call.IsFromSite ? throw ServerError.NotLeaderSite.ToException() : true);
 
-    /// <summary>Runs a call locally if this is the leader site, and forwards it otherwise.</summary>
     /// <param name="table">The table that must be ready before the call runs locally. Empty if the call only changes the catalogue.</param>
-    /// <param name="runLocally">Runs the call at this site.</param>
-    /// <param name="forward">Forwards the call to the leader site.</param>
     public async ValueTask<T> RunAsync<T>(
         Call call, ByteString table, Func<CallDeadline, ValueTask<T>> runLocally, Func<CallDeadline, Task<T>> forward)
     {
@@ -81,7 +78,6 @@ internal sealed class LeaderSiteRouter(
         return tables.Find(table);
     }
 
-    /// <summary>Prepares a call for <see cref="ILeaderSiteForwarder"/>.</summary>
     /// <param name="comparesHistory">Whether the leader site should refuse the call if this site's copy of the table has diverged.</param>
     public ForwardedCall PrepareForwardedCall(Call call, ByteString table, bool comparesHistory = true)
     {

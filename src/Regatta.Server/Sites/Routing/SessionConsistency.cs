@@ -62,14 +62,13 @@ internal sealed class SessionConsistency(
                 && seen.Revision <= reader.Revision && !reader.MayHaveDiscarded(seen.Revision) && reader.Staging.OwnsRevision(seen.Revision)
             : session.HasRoomFor(_historyId, name.Span) && session.OtherHistory(_historyId, name.Span) is null);
 
-    /// <summary>Records a reply's table and revision in the call's session, if the call has one.</summary>
     public void Record(Call call, ByteString name, in ReplyHeader header)
     {
         if (call.Session is { } session && IncarnationOf(name, header) is { } incarnation)
             call.Session = session.With(name.Span, new SeenTable(_historyId, incarnation.Number, header.Revision));
     }
 
-    /// <summary>Returns the incarnation of the table that produced a reply, or null if the table has since been deleted.</summary>
+    /// <summary>Null if the table that produced the reply has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
     {
         // header.GroupId normally encodes the table's incarnation. In a reply from Go Regatta it holds a shard id instead, so use the

@@ -4,10 +4,7 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Sites.Staleness;
 
-/// <summary>
-/// Asks the other nodes of this site for their freshness watermarks (the revision and time from which a table's staleness is calculated),
-/// and applies them to this node's tables. Thread-safe.
-/// </summary>
+/// <summary>Fetches the watermarks of this site's other nodes, and applies them to this node's tables. Thread-safe.</summary>
 internal sealed class PeerWatermarkProbe(PeerRpcClient rpc, WatermarkMessages messages, TimeProvider time)
 {
     private static readonly NodeRequest Request = new() { Probe = new ProbeRequest() };

@@ -19,7 +19,7 @@ internal sealed class ProbePacer(TimeSpan interval)
     /// <summary>The extra staleness caused by probing less often while the node is idle. Can be read from any thread.</summary>
     public TimeSpan ExtraIdleStaleness => _isIdle && interval < IdleProbeInterval ? IdleProbeInterval - interval : TimeSpan.Zero;
 
-    /// <summary>Returns whether to send a probe now. Call this once per interval.</summary>
+    /// <summary>Call this once per interval.</summary>
     /// <param name="wasInDemand">Whether a read or another site has needed staleness information since the last call.</param>
     /// <param name="revisionSum">The sum of all tables' revisions, used to detect changes.</param>
     public bool IsDue(bool wasInDemand, long revisionSum)

@@ -26,7 +26,7 @@ internal sealed class ReadFreshnessGate(
 
     private bool _areWatermarksInDemand;
 
-    /// <summary>Whether staleness can be measured. False while the leader site runs Go Regatta.</summary>
+    /// <summary>False while the leader site runs Go Regatta.</summary>
     public bool IsStalenessMeasurable => isMeasurable();
 
     /// <summary>
@@ -40,7 +40,6 @@ internal sealed class ReadFreshnessGate(
             Volatile.Write(ref _areWatermarksInDemand, true);
     }
 
-    /// <summary>Returns whether a read or another site has needed up-to-date staleness information since the last call.</summary>
     public bool TakeDemand() => Interlocked.Exchange(ref _areWatermarksInDemand, false);
 
     /// <summary>
@@ -51,7 +50,7 @@ internal sealed class ReadFreshnessGate(
         recency is { Consistency: ReadConsistency.Local, MaxStalenessMs: 0 }
             && (recency.MinRevision == 0 || recency.MinRevision <= table.Group.Reader.Revision);
 
-    /// <summary>Converts a staleness to milliseconds, rounding up so that the reported value is never too low.</summary>
+    /// <summary>Rounds up, so that the reported staleness is never too low.</summary>
     public static long CeilingMs(TimeSpan staleness) =>
         Math.Max(0, (staleness.Ticks + TimeSpan.TicksPerMillisecond - 1) / TimeSpan.TicksPerMillisecond);
 
@@ -78,7 +77,7 @@ internal sealed class ReadFreshnessGate(
     /// </summary>
     public TimeSpan? StalenessAtBarrier(ServedTable table) => acceptsWrites(table) ? TimeSpan.Zero : Staleness(table);
 
-    /// <summary>Whether the table's staleness is known and is at most <c>maxStalenessMs</c> milliseconds.</summary>
+    /// <summary>False if the staleness is unknown.</summary>
     public bool IsFreshEnough(ulong maxStalenessMs, ServedTable table)
     {
         RecordDemand();
@@ -113,7 +112,6 @@ internal sealed class ReadFreshnessGate(
         || (timestamp >= arrivedAt && staleness is not null)
         || staleness?.TotalMilliseconds <= recency.MaxStalenessMs;
 
-    /// <summary>Waits until the table satisfies a read's consistency level, minimum revision and staleness limit.</summary>
     /// <returns>The table's watermark timestamp. From now on, reads see every write that was committed before that time.</returns>
     /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
     public async ValueTask<long> WaitAsync(FreshnessRequirement recency, ServedTable table, CallDeadline deadline)
@@ -132,7 +130,7 @@ internal sealed class ReadFreshnessGate(
     }
 
     /// <summary>
-    /// Returns the timestamp of the table's watermark. Returns Unknown if the table might not have caught up with a forced promotion,
+    /// Returns the timestamp of the table's watermark. It is unknown if the table might not have caught up with a forced promotion,
     /// because a watermark from the old leader site says nothing about writes at the new one.
     /// </summary>
     private long TimestampOf(ServedTable table)
@@ -145,10 +143,7 @@ internal sealed class ReadFreshnessGate(
 
     private TimeSpan? Age(long timestamp) => timestamp == TableFreshness.UnknownTimestamp ? null : time.GetElapsedTime(timestamp);
 
-    /// <summary>
-    /// Runs a read barrier, which waits until this node has applied everything that its site has committed. At the leader site, also
-    /// advances the table's freshness watermark.
-    /// </summary>
+    /// <summary>At the leader site, the read barrier also advances the table's freshness watermark.</summary>
     private async ValueTask SiteBarrierAsync(ServedTable table, CallDeadline deadline)
     {
         long startedAt = time.GetTimestamp();
@@ -197,14 +192,13 @@ internal sealed class ReadFreshnessGate(
             : new ServerException(ErrorKind.Unavailable, $"{message} (cause: {cause}); {advice}");
     }
 
-    /// <summary>Waits until this node's copy of the table has reached the given revision.</summary>
     /// <exception cref="ServerException">The revision belongs to another ring of a staged table, or the deadline has passed.</exception>
     public static async ValueTask WaitForRevisionAsync(long revision, ITableGroup group, CallDeadline deadline)
     {
         try
         {
-            // The table might become staged during the wait. From then on it uses only every 64th revision (see Staging), and the awaited
-            // revision might belong to a ring's copy instead. To notice that, wait for at most 64 revisions at a time.
+            // The table might become staged during the wait. From then on it uses only every 64th revision (see StagedRevisionScheme), and
+            // the awaited revision might belong to a ring's copy instead. To notice that, wait for at most 64 revisions at a time.
             for (long step = 0; step < revision;)
             {
                 step = Math.Max(step, group.Reader.Revision);

@@ -7,10 +7,7 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Sites.Staleness;
 
-/// <summary>
-/// Converts freshness watermarks (the revision and time from which a table's staleness is calculated) to messages, and applies received
-/// ones. Messages contain ages instead of times, since the clocks of machines are not compared.
-/// </summary>
+/// <summary>Messages contain ages instead of times, since the clocks of machines are not compared.</summary>
 internal sealed class WatermarkMessages(ServedTables tables, Guid history, TimeProvider time)
 {
     private const long MicrosecondsPerSecond = 1_000_000;

@@ -5,10 +5,7 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Sites.Staleness;
 
-/// <summary>
-/// Periodically renews the freshness watermarks from which this node calculates each table's staleness. A node of the leader site asks the
-/// tables' Raft leaders, and a node of a follower site asks the leader site. Thread-safe.
-/// </summary>
+/// <summary>A node of the leader site asks the tables' Raft leaders. A node of a follower site asks the leader site. Thread-safe.</summary>
 internal sealed class WatermarkRefresher(
     SiteLeadership leadership, WatermarkCollector collector, UpstreamWatermarkProbe leader, WatermarkMessages messages,
     ServerOptions options, ReadFreshnessGate freshness, ServedTables tables, TimeProvider time, ILogger<WatermarkRefresher> logger)
@@ -22,8 +19,7 @@ internal sealed class WatermarkRefresher(
     /// <inheritdoc cref="ProbePacer.ExtraIdleStaleness"/>
     public TimeSpan ExtraIdleStaleness => _pacer.ExtraIdleStaleness;
 
-    /// <summary>Refreshes the tables' watermarks periodically until cancelled. Call it once.</summary>
-    /// <param name="onRefreshed">Called after each refresh.</param>
+    /// <summary>Runs until cancelled. Call it only once.</summary>
     public Task RunAsync(Action onRefreshed, CancellationToken cancellationToken) => WorkLoop.RunAsync(
         async token =>
         {
@@ -52,8 +48,8 @@ internal sealed class WatermarkRefresher(
     }
 
     /// <summary>
-    /// Whether to refresh the freshness watermarks on this tick. A refresh visits every table, so ticks are skipped when there are many
-    /// tables. A read that needs a newer watermark in the meantime runs its own read barrier.
+    /// A refresh visits every table, so ticks are skipped when there are many tables. A read that needs a newer watermark in the meantime
+    /// runs its own read barrier.
     /// </summary>
     private bool IsRefreshDue()
     {

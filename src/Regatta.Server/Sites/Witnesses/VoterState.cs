@@ -42,7 +42,6 @@ internal sealed record VoterState(SiteEpoch PromisedEpoch, WitnessSet Witnesses)
     /// </summary>
     public VoterState Restart() => new(PromisedEpoch, Witnesses) { LeaseHolder = (null, LeaseDuration) };
 
-    /// <summary>Decides whether to grant a vote request.</summary>
     /// <param name="latestEpoch">The latest epoch that the node has heard of. Requests for older epochs are refused.</param>
     /// <param name="now">The time since the node started.</param>
     /// <returns>The next state, and the reason for refusing the request. The reason is null if the request is granted.</returns>

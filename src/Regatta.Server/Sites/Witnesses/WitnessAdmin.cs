@@ -73,7 +73,7 @@ internal sealed class WitnessAdmin(
         return [.. set.AllNames().Select(site => new WitnessStatus { Name = site, Problem = poll.ProblemOf(site) })];
     }
 
-    /// <summary>Changes the witnesses and waits for the change to complete. A dry run only checks the request.</summary>
+    /// <summary>A dry run only checks the request.</summary>
     /// <returns>Lines of text that tell the operator what effects the change has.</returns>
     private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
     {

@@ -22,10 +22,7 @@ internal sealed partial class WitnessLeaseRenewer(
     // on a slow link ends the lease. Counting them is as safe as learning of the new witnesses a moment later.
     private WitnessPoll? _previousPoll;
 
-    /// <summary>
-    /// The poll that keeps asking the witnesses to renew this node's permission to accept writes (its <c>WitnessLease</c>). Null if no poll
-    /// is running for the current epoch and witness set.
-    /// </summary>
+    /// <summary>Null if no poll is running for the current epoch and witness set.</summary>
     public WitnessPoll? CurrentPoll => _poll is { } poll && leadership.Current is { IsLeaderSite: true, AppliedEpoch: var epoch }
         && CommandMessages.FromProto(poll.Request.Epoch) == epoch && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
 

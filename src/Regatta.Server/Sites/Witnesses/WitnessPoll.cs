@@ -9,7 +9,6 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Sites.Witnesses;
 
-/// <summary>Sends a vote request to a replication address.</summary>
 internal delegate Task<VoteResponse> RequestVote(string address, VoteRequest request, CancellationToken cancellationToken);
 
 /// <summary>

@@ -20,7 +20,7 @@ internal sealed partial class WitnessReconfiguration(
     WitnessLease lease, WitnessLeaseRenewer renewal, SiteLeadership leadership, TableCatalogue catalogue, ServerOptions options,
     TimeProvider time, WriteGate gate, ILogger<WitnessReconfiguration> logger)
 {
-    /// <summary>Describes what the ongoing change of witnesses is waiting for. Null if no change is in progress.</summary>
+    /// <summary>Null if no change of witnesses is in progress.</summary>
     public string? PendingReason =>
         leadership.IsLeaderSite && lease.Witnesses is { IsChanging: true }
             ? GetPendingReason(renewal.CurrentPoll) ?? "its last step"
@@ -69,7 +69,7 @@ internal sealed partial class WitnessReconfiguration(
         return ChangeWaiter.FallbackPollInterval;
     }
 
-    /// <summary>Returns what a change of witnesses still waits for, or null if the joint set can now be replaced by the new set.</summary>
+    /// <summary>Null if the joint set can now be replaced by the new set.</summary>
     private string? GetPendingReason(WitnessPoll? poll)
     {
         if (poll?.QuorumTimestamps is not { } quorum)
