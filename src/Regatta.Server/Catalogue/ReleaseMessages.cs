@@ -96,9 +96,5 @@ internal static class ReleaseMessages
         decision.Kept?.Release == decision.Release ? decision.Kept.Clone() : new KeptEvidence { Release = decision.Release };
 
     public static RingPlan RingOf(this ReleasePlan plan, string site) =>
-        plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Matches(pattern, site))) ?? plan.Rings[^1];
-
-    /// <param name="pattern">A site's name, or a prefix followed by *.</param>
-    public static bool Matches(string pattern, string site) =>
-        pattern.EndsWith('*') ? site.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == site;
+        plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Placement.Matches(pattern, site))) ?? plan.Rings[^1];
 }

@@ -74,9 +74,6 @@ internal static class HistoryRecord
 
     internal static long DecodeRevision(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[^sizeof(long)..]);
 
-    /// <summary>Strips the revision from a history record's key, leaving the prefix that all versions of the user key share.</summary>
-    internal static ReadOnlySpan<byte> StripRevision(ReadOnlySpan<byte> key) => key[..^sizeof(long)];
-
     internal static byte[] DecodeUserKey(ReadOnlySpan<byte> key)
     {
         ReadOnlySpan<byte> escaped = key[1..^(2 + sizeof(long))];
@@ -124,7 +121,7 @@ internal static class HistoryRecord
     }
 
     /// <summary>The RocksDB key range of all lease records, or of all records that attach keys to leases.</summary>
-    internal static (byte[] Start, byte[] KeyTerminator) LeaseKeyRange(bool attachments) =>
+    internal static (byte[] Start, byte[] End) LeaseKeyRange(bool attachments) =>
         attachments ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
 
     internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) =>

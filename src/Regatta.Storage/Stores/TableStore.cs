@@ -380,7 +380,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         List<ReadOnlyMemory<byte>> keys = [];
         byte[] start = HistoryRecord.LeaseKey(id, default, isAttachment: true);
         using var records = new FamilyIterator(
-            _database, Family.Meta, 0, start, HistoryRecord.LeaseKeyRange(attachments: true).KeyTerminator, bounded: true);
+            _database, Family.Meta, 0, start, HistoryRecord.LeaseKeyRange(attachments: true).End, bounded: true);
         while (records.MoveNext() && records.Key.StartsWith(start))
             keys.Add(HistoryRecord.DecodeLeaseKey(records.Key).UserKey);
         return keys;

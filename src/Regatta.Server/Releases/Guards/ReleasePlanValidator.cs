@@ -115,7 +115,7 @@ internal static class ReleasePlanValidator
 
         // Whether `pattern` matches every site that `other` does, as "eu-*" does for "eu-west-*". Patterns are only names or prefixes, so
         // it is enough to match `other` as if it were a site name.
-        static bool Covers(string pattern, string other) => ReleaseMessages.Matches(pattern, other);
+        static bool Covers(string pattern, string other) => Placement.Matches(pattern, other);
     }
 
     // The messages do not quote the URL, which may contain a password.
